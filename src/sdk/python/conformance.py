@@ -187,18 +187,25 @@ class Driver:
         async for event in watch:
             say(id=number, event={"key": event.key, "version": event.version, "cursor": event.cursor})
 
+    def _map(self, request: Json) -> aio.Map[bytes]:
+        entries = self._client.map(request["name"])
+        return entries.fenced(synod.Fence(request["lock"], request["fence"])) if "fence" in request else entries
+
     async def _execute(self, request: Json, name: str) -> Json:
         client, number = self._client, request["id"]
         wait = request["waitMs"] / 1000 if "waitMs" in request else None
         lease = (request.get("leaseMs") or request.get("timeoutMs", 0)) / 1000
         match request["op"]:
             case "counter.increment":
-                return {"value": await client.counter(name).increment(request["delta"])}
+                counter = client.counter(name)
+                if "timeoutMs" in request:
+                    counter = counter.with_timeout(request["timeoutMs"] / 1000)
+                return {"value": await counter.increment(request["delta"])}
             case "counter.get":
                 return {"value": await client.counter(name).get()}
             case "map.put":
                 ttl = {"keep_ttl": request.get("keepTtl", False), **times(request, ttl="ttlMs")}
-                put = await client.map(name).put(
+                put = await self._map(request).put(
                     request["key"], request["value"], if_version=request.get("ifVersion"), **ttl
                 )
                 return {"version": put.version}
@@ -207,6 +214,31 @@ class Driver:
                 return {} if entry is None else {"value": entry.value.decode(), "version": entry.version}
             case "map.keys":
                 return {"keys": [key async for key in client.map(name).keys()]}  # noqa: SIM118
+            case "map.len":
+                return {"len": await client.map(name).len()}
+            case "map.create":
+                await self._map(request).create()
+            case "map.clear":
+                try:
+                    await client.map(name).clear(prefix=request["prefix"])  # type: ignore[call-arg]
+                except TypeError as error:
+                    raise synod.SynodError(synod.Code.INVALID, str(error)) from error
+            case "value.set":
+                await client.value(name).set(request["value"], if_version=request["ifVersion"])
+            case "hash.set":
+                key = request["key"]
+                await client.hash(name).set(key, {key: request["value"]}, if_version=request["ifVersion"])
+            case "keyspace.put":
+                await client.keyspace(name).put(request["key"], request["value"])
+            case "keyspace.remove":
+                return {"removed": await client.keyspace(name).remove(prefix=request["prefix"])}
+            case "stream.publish":
+                await client.stream(name).publish(request["key"], request["value"])
+            case "stream.purge":
+                return {"removed": await client.stream(name).purge(request["filter"])}
+            case "map.transact" if "ifVersion" in request:
+                put_if = functools.partial(synod.MapOp.put, if_version=request["ifVersion"])
+                await client.map(name).transact(*(put_if(*entry) for entry in request["inserts"].items()))
             case "map.transact":
                 await client.map(name).transact(*(synod.MapOp.insert(*entry) for entry in request["inserts"].items()))
             case "map.watch":
@@ -269,7 +301,7 @@ class Driver:
             case "lock.held":
                 return {"held": self._held[request["of"]].held}
             case "lock.release" | "election.resign":
-                if not await self._held[request["of"]].release() and request["op"] == "lock.release":
+                if not await self._held[request["of"]].release():
                     raise synod.SynodError(synod.Code.NOT_HELD, "the lock was lost")
             case "election.campaign":
                 held = await client.election(name).campaign(request["candidate"], timeout=lease)

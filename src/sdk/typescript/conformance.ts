@@ -26,6 +26,8 @@ interface Request {
   value: string;
   delta: number;
   ifVersion?: number;
+  fence?: number;
+  filter: string;
   inserts: Record<string, string>;
   cursor?: string;
   prefix?: string;
@@ -184,16 +186,19 @@ async function serve(client: Client, request: Request, signal: AbortSignal): Pro
     name: request.worker,
     signal,
   };
+  const { ifVersion, lock, fence } = request;
+  const versioned = ifVersion === undefined ? {} : { ifVersion };
+  const fenced = fence === undefined ? {} : { ifFence: { lock, fence } };
   switch (request.op) {
     case "counter.increment":
-      ok({ value: await client.counter(name).increment(request.delta, { signal }) });
+      ok({ value: await client.counter(name).increment(request.delta, { signal, timeoutMs: request.timeoutMs }) });
       return;
     case "counter.get":
       ok({ value: await client.counter(name).get({ signal }) });
       return;
     case "map.put": {
-      const { ifVersion, ttlMs, keepTtl } = request;
-      const options = { ...(ifVersion !== undefined && { ifVersion }), ttlMs, keepTtl, signal };
+      const { ttlMs, keepTtl } = request;
+      const options = { ...versioned, ...fenced, ttlMs, keepTtl, signal };
       ok({ version: (await client.map(name).put(key, value, options)).version });
       return;
     }
@@ -218,9 +223,47 @@ async function serve(client: Client, request: Request, signal: AbortSignal): Pro
       ok({ keys });
       return;
     }
+    case "map.len":
+      ok({ len: await client.map(name).size({ signal }) });
+      return;
+    case "map.create":
+      await client.map(name).create({ ...fenced, signal });
+      ok();
+      return;
+    case "map.clear": {
+      // The compiler rejects an unknown option only in a literal.
+      const options = { prefix: request.prefix, signal };
+      await client.map(name).clear(options);
+      ok();
+      return;
+    }
+    case "value.set":
+      await client.value(name).set(value, { ...versioned, signal });
+      ok();
+      return;
+    case "hash.set":
+      await client.hash(name).set(key, { [key]: value }, { ...versioned, signal });
+      ok();
+      return;
+    case "keyspace.put":
+      await client.keyspace(name).put(key, value, { signal });
+      ok();
+      return;
+    case "keyspace.remove":
+      ok({ removed: await client.keyspace(name).remove({ prefix: request.prefix ?? "" }, { signal }) });
+      return;
+    case "stream.publish":
+      await client.stream(name).publish(key, value, { signal });
+      ok();
+      return;
+    case "stream.purge":
+      ok({ removed: await client.stream(name).purge({ filter: request.filter, signal }) });
+      return;
     case "map.transact":
       await client.map(name).transact(
-        Object.entries(request.inserts).map(([key, value]) => ({ op: "insert", key, value })),
+        Object.entries(request.inserts).map(([key, value]) =>
+          ifVersion === undefined ? { op: "insert", key, value } : { op: "put", key, value, ifVersion },
+        ),
         { signal },
       );
       ok();
@@ -326,11 +369,8 @@ async function serve(client: Client, request: Request, signal: AbortSignal): Pro
       ok({ held: find(holds, request.of).held });
       return;
     case "lock.release":
-      if (!(await find(holds, request.of).release({ signal }))) throw new SynodError("NOT_HELD", "the lock was lost");
-      ok();
-      return;
     case "election.resign":
-      await find(holds, request.of).release({ signal });
+      if (!(await find(holds, request.of).release({ signal }))) throw new SynodError("NOT_HELD", "the lock was lost");
       ok();
       return;
     case "cancel":

@@ -1,15 +1,18 @@
 //! Errors have the same codes in all clients, and a cursor of one client works in the others.
 
-use std::sync::atomic::Ordering;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::json;
-use synod_harness::soon;
+use synod_harness::{check, eventually, soon};
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, name_on, nodes_of};
-use super::drivers;
+use super::drivers::{self, Driver};
+use super::proxy::Mode;
 
 /// A worker or a cleanup gives up after `UNAUTHENTICATED`.
 #[tokio::test]
@@ -29,6 +32,37 @@ async fn call_without_a_quorum_reports_the_outage_although_its_last_grant_has_ex
         let code = error["code"].as_str().unwrap();
         assert!(["UNAVAILABLE", "NOT_LEADER", "TIMEOUT"].contains(&code), "{}: {error}", driver.name);
     }))
+    .await;
+}
+
+/// The proxies hold a request beyond its timeout, and then deliver it.
+#[tokio::test]
+async fn retry_after_a_retryable_error_never_writes_twice() {
+    let cluster = Cluster::start().await;
+    let drivers = drivers::connect(&cluster).await;
+    let (rounds, uncertain) = (AtomicU64::new(0), RefCell::new(BTreeSet::new()));
+    // A client that has to connect first sends nothing, and gets another round.
+    eventually("each client has sent a write without a response", async || {
+        let round = rounds.fetch_add(1, Ordering::Relaxed);
+        let increment = |driver: &Driver| json!({"name": format!("{}-{round}", driver.name), "delta": 1});
+        join_all(drivers.iter().map(|driver| driver.ok("counter.increment", increment(driver)))).await;
+        cluster.proxies.send_replace(Mode::Stall);
+        let brief = |driver| drivers::with(increment(driver), &json!({"timeoutMs": 500}));
+        let outcomes =
+            join_all(drivers.iter().map(|driver| driver.call("counter.increment", brief(driver)))).await;
+        cluster.proxies.send_replace(Mode::Pass);
+        for (driver, outcome) in drivers.iter().zip(outcomes) {
+            let error = outcome.expect_err(&driver.name);
+            assert_ne!(error["retryable"], error["mayHaveHappened"], "{}: {error}", driver.name);
+            if error["retryable"] == true {
+                let retried = driver.ok("counter.increment", increment(driver)).await;
+                assert_eq!(retried["value"], 2, "{}: {error}", driver.name);
+            } else {
+                uncertain.borrow_mut().insert(&driver.name);
+            }
+        }
+        check(uncertain.borrow().len(), |count| *count == drivers.len())
+    })
     .await;
 }
 

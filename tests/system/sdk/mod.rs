@@ -1,6 +1,7 @@
 //! The conformance suite: all clients use one group at the same time, through their drivers. `docs/contributing/conformance.md` describes the
 //! drivers. `cargo test --test system` runs the Rust client, and `tests/system/sdk/run` all of them.
 
+mod arguments;
 mod cancellation;
 mod cluster;
 mod controller;

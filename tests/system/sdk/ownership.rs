@@ -82,5 +82,12 @@ async fn release_reports_a_loss_before_the_next_renewal() {
             let error = driver.call("lock.release", json!({"of": id})).await.expect_err(&name);
             assert_eq!(error["code"], "NOT_HELD", "{name}: {error}");
         }
+        let name = format!("{}-election", driver.name);
+        let campaign = json!({"name": name, "candidate": "c", "timeoutMs": LONG_MS});
+        let (id, elected, _) = driver.begin("election.campaign", campaign).await;
+        elected.unwrap();
+        inspector.evict(&name, "c").await;
+        let error = driver.call("election.resign", json!({"of": id})).await.expect_err(&name);
+        assert_eq!(error["code"], "NOT_HELD", "{name}: {error}");
     }
 }

@@ -10,11 +10,14 @@ use std::time::Duration;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use serde_json::{Value, json};
 use synod_client::election::Candidacy;
+use synod_client::keyspace::Keys;
 use synod_client::list::End;
 use synod_client::lock::{Guard, Guards};
 use synod_client::queue::{JobInfo, JobRecord};
 use synod_client::worker::{Job, Worker};
-use synod_client::{Client, Election, Error, ErrorCode, Fence, Group, Ownership, Result, Version, map};
+use synod_client::{
+    Client, Counter, Election, Error, ErrorCode, Fence, Group, Map, Ownership, Result, Version, map,
+};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 /// The error of a leader that fails on request.
@@ -114,7 +117,7 @@ fn error_of(code: ErrorCode, message: &str) -> Error {
 fn failure(id: u64, error: &Error) -> Value {
     let code = if error.message() == LEADER_ERROR { "FUNCTION" } else { error.code().as_str() };
     let message = error.to_string();
-    json!({"id": id, "error": {"code": code, "mayHaveHappened": error.may_have_happened(), "retryable": error.is_safe_to_retry(), "message": message}})
+    json!({"id": id, "error": {"code": code, "mayHaveHappened": error.may_have_happened(), "retryable": error.is_retryable(), "message": message}})
 }
 
 fn text(value: &[u8]) -> &str {
@@ -153,6 +156,10 @@ impl Driver {
             _ if matches!(op, "queue.enqueue" | "queue.job" | "queue.cancel" | "queue.retry") => {
                 request.cancelable(self.by_id(request)).await?
             }
+            "value" | "hash" | "keyspace" => request.cancelable(self.change(request)).await?,
+            _ if matches!(op, "stream.publish" | "stream.purge") => {
+                request.cancelable(self.change(request)).await?
+            }
             _ if op.ends_with(".take") || op.ends_with(".consume") => self.take(request).await?,
             _ => request.cancelable(self.execute(id, &request.fields)).await?,
         };
@@ -165,11 +172,13 @@ impl Driver {
         let (group, name) = (&self.group, request["name"].as_str().unwrap_or_default());
         Ok(match field("op").as_str() {
             "counter.increment" => {
-                json!({"value": group.counter(name).increment(request["delta"].as_i64().unwrap()).await?})
+                let timeout = request["timeoutMs"].as_u64().map(Duration::from_millis);
+                let counter = timeout.into_iter().fold(group.counter(name), Counter::request_timeout);
+                json!({"value": counter.increment(request["delta"].as_i64().unwrap()).await?})
             }
             "counter.get" => json!({"value": group.counter(name).get().await?}),
             "map.put" => {
-                let mut put = group.map(name).put(field("key"), field("value"));
+                let mut put = self.map(request).put(field("key"), field("value"));
                 if let Some(version) = request["ifVersion"].as_u64() {
                     put = put.if_version(Version(version));
                 }
@@ -196,10 +205,16 @@ impl Driver {
                 keys.sort();
                 json!({"keys": keys})
             }
+            "map.len" => json!({"len": group.map(name).len().await?}),
+            "map.create" => self.map(request).ensure().await.map(|()| json!({}))?,
             "map.transact" => {
                 let inserts = request["inserts"].as_object().unwrap().iter();
                 let transaction = inserts.fold(group.map(name).transaction(), |all, (key, value)| {
-                    all.insert(key, value.as_str().unwrap().to_owned())
+                    let value = value.as_str().unwrap().to_owned();
+                    match request["ifVersion"].as_u64() {
+                        Some(version) => all.put(key, value).if_version(Version(version)),
+                        None => all.insert(key, value),
+                    }
                 });
                 transaction.commit().await.map(|_| json!({}))?
             }
@@ -226,6 +241,34 @@ impl Driver {
             }
             op => panic!("unknown op {op}"),
         })
+    }
+
+    /// The map of a request, with its fencing token.
+    fn map(&self, request: &Value) -> Map {
+        let map = self.group.map(request["name"].as_str().unwrap());
+        match request["fence"].as_u64() {
+            Some(fence) => map.if_fence_of(&self.group.lock(request["lock"].as_str().unwrap()), Fence(fence)),
+            None => map,
+        }
+    }
+
+    /// Writes to a value, hash, keyspace or stream.
+    async fn change(&self, request: &Request) -> Result<Value> {
+        let [name, key, value, prefix] =
+            ["name", "key", "value", "prefix"].map(|it| request.text(it).to_owned());
+        let (group, version) = (&self.group, || Version(request.number("ifVersion")));
+        match request.text("op") {
+            "value.set" => group.value(name).set(value).if_version(version()).await.map(|_| json!({})),
+            "hash.set" => {
+                group.hash(name).set(&key, [(&key, value)]).if_version(version()).await.map(|_| json!({}))
+            }
+            "keyspace.put" => group.keyspace(name).put(key, value).await.map(|_| json!({})),
+            "keyspace.remove" => {
+                Ok(json!({"removed": group.keyspace(name).delete(Keys::prefix(prefix)).await?}))
+            }
+            "stream.publish" => group.stream(name).publish(key, value).await.map(|_| json!({})),
+            _ => Ok(json!({"removed": group.stream(name).purge().filter(request.text("filter")).await?})),
+        }
     }
 
     async fn copy(&self, id: u64, request: &Value) -> Result<Value> {

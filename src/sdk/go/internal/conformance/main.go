@@ -26,7 +26,7 @@ type request struct {
 	Delta, TimeoutMs, Ms                                   int64
 	WaitMs, LeaseMs, VisibilityMs, RetryDelayMs, GraceMs   *int64
 	Limit, Concurrency, Prefetch                           *int
-	IfVersion                                              *uint64
+	IfVersion, Fence                                       *uint64
 	Inserts                                                map[string]string
 	Fail                                                   bool
 	MessageID, Worker, Mode, Lock, How, Text               string
@@ -35,7 +35,7 @@ type request struct {
 	MaxBytes                                               *int
 	TTLMs                                                  *int64
 	KeepTTL                                                bool
-	Prefix                                                 string
+	Prefix, Filter                                         string
 	Wrap                                                   bool
 }
 
@@ -81,6 +81,9 @@ func (r request) options() (options []synod.Option) {
 	}
 	if r.IfVersion != nil {
 		options = append(options, synod.IfVersion(*r.IfVersion))
+	}
+	if r.Fence != nil {
+		options = append(options, synod.IfFence(r.Lock, *r.Fence))
 	}
 	if r.Cursor != "" {
 		options = append(options, synod.After(r.Cursor))
@@ -165,6 +168,11 @@ func (d *driver) execute(ctx context.Context, r request, later *func()) (object,
 	uncanceled := context.WithoutCancel(ctx)
 	switch r.Op {
 	case "counter.increment":
+		if r.TimeoutMs > 0 {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, millis(r.TimeoutMs))
+			defer cancel()
+		}
 		value, err := d.client.Counter(r.Name).Increment(ctx, r.Delta)
 		return object{"value": value}, err
 	case "counter.get":
@@ -182,10 +190,35 @@ func (d *driver) execute(ctx context.Context, r request, later *func()) (object,
 	case "map.keys":
 		keys, err := synod.Collect(m.Keys(ctx))
 		return object{"keys": append([]string{}, keys...)}, err
+	case "map.len":
+		length, err := m.Len(ctx)
+		return object{"len": length}, err
+	case "map.create":
+		return done(m.Create(ctx, options...))
+	case "map.clear":
+		return done(m.Clear(ctx, synod.Prefix(r.Prefix)))
+	case "value.set":
+		return done(d.client.Value(r.Name).Set(ctx, []byte(r.Value), options...))
+	case "hash.set":
+		return done(d.client.Hash(r.Name).Set(ctx, r.Key, map[string][]byte{r.Key: []byte(r.Value)}, options...))
+	case "keyspace.put":
+		return done(d.client.Keyspace(r.Name).Put(ctx, r.Key, []byte(r.Value)))
+	case "keyspace.remove":
+		removed, err := d.client.Keyspace(r.Name).RemoveRange(ctx, synod.Prefix(r.Prefix))
+		return object{"removed": removed}, err
+	case "stream.publish":
+		return done(d.client.Stream(r.Name).Publish(ctx, r.Key, []byte(r.Value)))
+	case "stream.purge":
+		removed, err := d.client.Stream(r.Name).Purge(ctx, synod.Purge{Filter: r.Filter})
+		return object{"removed": removed}, err
 	case "map.transact":
 		transaction := m.Transaction()
 		for key, value := range r.Inserts {
-			transaction.Insert(key, value)
+			if r.IfVersion == nil {
+				transaction.Insert(key, value)
+			} else {
+				transaction.Put(key, value, options...)
+			}
 		}
 		_, err := transaction.Commit(ctx)
 		return object{}, err
@@ -325,6 +358,9 @@ func (d *driver) execute(ctx context.Context, r request, later *func()) (object,
 	}
 	return nil, fmt.Errorf("unknown op %q", r.Op)
 }
+
+// done is the result of a request that prints no fields.
+func done[T any](_ T, err error) (object, error) { return object{}, err }
 
 func readCopy(local *synod.LocalCopy[string]) (object, error) {
 	current, values := local.Current(), object{}
