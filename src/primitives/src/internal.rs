@@ -11,8 +11,9 @@ pub use crate::engine::registry::might_exist;
 pub use crate::engine::registry::sizes::stored_sizes;
 pub use crate::engine::split::{end_transaction, keep_share};
 pub use crate::features::leases::leader_changed;
-pub use crate::features::undo::extract::Settled;
+pub use crate::features::undo::extract::{Portion, Settled};
 pub use crate::features::undo::layout::can_undo;
+pub use crate::features::undo::tokens::token_record;
 pub use crate::kinds::keyspace::protection::{
     any_protected_keyspace, etcd_level_of_command, etcd_level_of_query, might_enable_auth, protected_keyspace,
 };

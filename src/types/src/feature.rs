@@ -166,7 +166,7 @@ features! {
         TokensByClock,
         /// An increment that would overflow fails, unless it asks to wrap.
         CheckedCounters,
-        /// An undo translates times, and evicts no entry, ends no follower and outdates no token.
+        /// An undo must translate times. It evicts no entry, ends no follower, outdates no token, and counts what it leaves out.
         HarmlessUndo,
         /// A stream keeps the messages that wait for consumers, or counts those that it discards.
         UnreadMessages,

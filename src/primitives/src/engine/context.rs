@@ -301,7 +301,8 @@ pub(crate) fn decode<M: Message + Default>(stored: Blob, name: &str) -> Outcome<
     message.ok_or_else(|| Failure::unreadable(name))
 }
 
-fn decode_from<M: Message + Default>(mut stored: impl Buf) -> Option<M> {
+/// As [`decode`], for any buffer. `None` if it cannot be decoded.
+pub(crate) fn decode_from<M: Message + Default>(mut stored: impl Buf) -> Option<M> {
     if stored.try_get_u8() == Ok(FORMAT) { M::decode(stored).ok() } else { None }
 }
 

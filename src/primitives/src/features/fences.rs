@@ -36,11 +36,11 @@ fn key(primitive: PrimitiveId, lock: u64) -> Vec<u8> {
     keys::data(primitive, Record::Fence, &lock.to_be_bytes())
 }
 
-fn encode(number: u64) -> Vec<u8> {
+pub(crate) fn encode(number: u64) -> Vec<u8> {
     [&[FORMAT][..], &number.to_le_bytes()].concat()
 }
 
-fn decode(stored: &[u8]) -> Outcome<u64> {
+pub(crate) fn decode(stored: &[u8]) -> Outcome<u64> {
     let fence = match stored.split_first() {
         Some((&FORMAT, fence)) => fence.try_into().ok().map(u64::from_le_bytes),
         _ => None,

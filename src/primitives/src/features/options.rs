@@ -15,7 +15,7 @@ pub(crate) struct SharedOptions {
 }
 
 impl SharedOptions {
-    fn of(options: &OfType) -> Self {
+    pub(crate) fn of(options: &OfType) -> Self {
         let CollectionOptions { max_len, default_ttl_ms } = match options {
             OfType::List(options)
             | OfType::Multimap(options)

@@ -13,6 +13,7 @@ use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::query::Execute;
 use crate::engine::timers::StoredTimer;
 use crate::features::cache::{self, CacheEntries, CacheEntry};
+use crate::features::undo::times::{Shift, Translate};
 use crate::features::usage;
 use crate::records::deadlines;
 use crate::records::keys::{Record, Timer};
@@ -42,6 +43,14 @@ pub(crate) struct Collection {
     /// Only for multimaps: the index of the last command that changed the elements.
     #[prost(uint64, tag = "4")]
     pub(crate) version: u64,
+}
+
+impl Translate for Collection {
+    fn translate(&mut self, shift: Shift) {
+        self.elements.translate(shift);
+        self.deadline_ms.translate(shift);
+        self.timer.translate(shift);
+    }
 }
 
 /// What a TTL has removed.

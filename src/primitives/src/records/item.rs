@@ -104,7 +104,7 @@ impl Item {
         Err(Error::new(ErrorCode::Conflict, message))
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let flag = |flag, is_set| if is_set { flag } else { 0 };
         let mut flags = flag(EXPIRING, self.deadline.is_some());
         if let Some(lock) = &self.lock {

@@ -78,7 +78,7 @@
 //! | all | `Node` | tree(8) node(8) | {elements, children}, see `tree.rs` |
 //! | none: primitive 0 | `Unused` | contents(8), or contents(8) content(8) | 1, for the chunks with this prefix |
 //! | none: primitive 4 | `Transaction` | partition(4) index(8) | {list or queue, timer, partition of the source?, value in escrow?, whether it is from the end, its gap or receipt?} |
-//! | none: number 2^62 | `Header` | index(8) | {index, session, `Create`, `Undo.Begin`, `UndoResponse`, {next place, moved parts, greatest version to replace?, last place, index of the creation}?}; its copy has the contents index and index + 2^62, see `undo/staging.rs` |
+//! | none: number 2^62 | `Header` | index(8) | {index, session, `Create`, `Undo.Begin`, `UndoResponse`, {next place, moved parts, greatest version to replace?, last place, index of the creation, whether it only removes keys, whether it holds the maximum length}?}; its copy has the contents index and index + 2^62, see `undo/staging.rs` |
 //! | all | `Fence` | lock(8) | 1, fence (u64, little-endian) |
 //! | all | `Fence` | none, with more than 1,000 locks | {contents, floor, previous and current generation: {index, tokens, greatest}}; the contents have further tokens, by index(8) lock(8) |
 //!

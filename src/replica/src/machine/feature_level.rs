@@ -91,7 +91,6 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::KeyspaceMoves, "skipping revisions", &[4, 1315, 12]),
     Addition::field(Feature::KeyspaceMoves, "freezing a keyspace", &[4, 1316]),
     Addition::field(Feature::DeclaredCopies, "beginning an epoch", &[40]),
-    Addition::field(Feature::Undo, "an undo", &[4, 9]),
     Addition::field(Feature::SeparateMapTtl, "changing only the TTL of an entry", &[4, 312]),
     Addition::field(Feature::SeparateMapTtl, "keeping the TTL of an entry", &[4, 313]),
     Addition::field(Feature::SeparateMapTtl, "keeping the TTL of an entry", &[4, 314]),
@@ -101,6 +100,8 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::QueueControls, "a maximum rate", &[4, 2, 4, 1100, 5]),
     Addition::field(Feature::QueueControls, "a maximum age of dead letters", &[4, 2, 4, 1100, 6]),
     Addition::field(Feature::WindowImport, "an import of duplicate windows", &[4, 1115]),
+    // Logs of level 5 have undos, too. They could harm current data, so no leader logs another one.
+    Addition::field(Feature::HarmlessUndo, "an undo", &[4, 9]),
 ];
 
 /// Something that a feature level added to the log.
@@ -478,6 +479,12 @@ mod tests {
         ] {
             assert!(is_rejected(&new, 4) && !is_rejected(&new, 5), "{new:?}");
         }
+    }
+
+    #[test]
+    fn new_undo_requires_level_6() {
+        let undo = Operation::Undo(Default::default());
+        assert!(is_rejected(&undo, 5) && !is_rejected(&undo, 6));
     }
 
     #[test]

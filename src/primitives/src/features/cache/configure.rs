@@ -11,6 +11,7 @@ use crate::engine::bounds;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::state_machine::state_machine;
 use crate::engine::timers::{self, StoredTimer};
+use crate::features::usage;
 use crate::records::keys::{self, Timer};
 
 /// The subkey of the timer that continues to count. No key of an entry has this byte, because it is not valid UTF-8.
@@ -43,6 +44,25 @@ pub(crate) fn check(eviction: Option<&Eviction>) -> Outcome<()> {
     Ok(())
 }
 
+/// The limits of this partition.
+fn share(environment: &Environment<'_>, eviction: &Eviction) -> Eviction {
+    let partitions = u64::from(environment.placement.slots.partitions()).max(1);
+    Eviction {
+        max_entries: eviction.max_entries.div_ceil(partitions),
+        max_bytes: eviction.max_bytes.div_ceil(partitions),
+        ..*eviction
+    }
+}
+
+/// Whether a primitive might exceed the limits in these options. Reads no entry, so it counts the whole size of their records.
+pub(crate) fn would_evict(view: &View<'_>, kind: PrimitiveKind, options: &OfType) -> Outcome<bool> {
+    let Some(eviction) = eviction_of(options) else { return Ok(false) };
+    let usage = usage::of(view, kind)?;
+    let entries = usage.length.unwrap_or(0);
+    let limits = share(&view.environment, eviction);
+    Ok(entries > 0 && Cache { limits, entries, bytes: usage.bytes, ..Cache::default() }.is_crowded())
+}
+
 /// Applies checked options. The entries stay, and the leader evicts those that exceed the limits.
 pub(crate) fn configure(
     store: &mut dyn StateStore,
@@ -51,12 +71,7 @@ pub(crate) fn configure(
     options: &OfType,
 ) -> Outcome<()> {
     let Some(eviction) = eviction_of(options) else { return forget(store, primitive) };
-    let partitions = u64::from(environment.placement.slots.partitions()).max(1);
-    let limits = Eviction {
-        max_entries: eviction.max_entries.div_ceil(partitions),
-        max_bytes: eviction.max_bytes.div_ceil(partitions),
-        ..*eviction
-    };
+    let limits = share(environment, eviction);
     let cache = match Cache::read(store, primitive)? {
         Some(cache) => Cache { limits, ..cache },
         None => {
@@ -94,6 +109,23 @@ pub(crate) fn continue_count(
         }
         _ => Ok(()),
     }
+}
+
+/// Counts more entries without waiting for the timer, and stores the cache. Returns whether any were not counted.
+pub(crate) fn count_now(
+    store: &mut dyn StateStore,
+    environment: &Environment<'_>,
+    (primitive, kind): (PrimitiveId, PrimitiveKind),
+    cache: &mut Cache,
+) -> Outcome<bool> {
+    if cache.uncounted.is_none() {
+        return Ok(false);
+    }
+    if let Some(timer) = cache.timer.take() {
+        timers::cancel(store, timer.timer(), primitive, COUNT)?;
+    }
+    count(store, environment, (primitive, kind), cache)?;
+    cache.write(store, primitive).map(|()| true)
 }
 
 /// Counts the next entries, and sets the timer for the others.

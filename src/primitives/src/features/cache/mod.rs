@@ -17,7 +17,9 @@ mod stats;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use configure::{COUNT, check, configure, continue_count, forget, is_cache};
+pub(crate) use configure::{
+    COUNT, check, configure, continue_count, count_now, forget, is_cache, would_evict,
+};
 pub(crate) use evict::{evict, hold_bound};
 pub use leader::{CacheExcess, cache_entries, cache_excess, caches, crowded_caches};
 pub(crate) use stats::stats;
@@ -175,6 +177,15 @@ impl Cache {
     /// The number and total size of the entries.
     pub(crate) const fn size(&self) -> (u64, u64) {
         (self.entries, self.bytes)
+    }
+
+    /// Whether an entry can get this size without an eviction. One that does not exist has no size before.
+    pub(crate) fn has_room(&self, before: Option<u64>, after: u64) -> bool {
+        let added_bytes = after.saturating_sub(before.unwrap_or(0));
+        let is_too_many = before.is_none() && exceeds(self.entries + 1, self.limits.max_entries);
+        let is_too_large =
+            added_bytes > 0 && exceeds(self.bytes.saturating_add(added_bytes), self.limits.max_bytes);
+        !is_too_many && !is_too_large
     }
 
     /// Whether the cache exceeds a limit.

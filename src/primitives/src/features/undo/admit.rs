@@ -2,12 +2,15 @@
 
 use synod_proto::primitive::v1::undo::Begin;
 use synod_proto::primitive::v1::{Create, UndoResponse};
-use synod_types::internal::Reason;
+use synod_types::internal::{Feature, Reason};
 use synod_types::{Application, ErrorCode, PrimitiveId, PrimitiveKind, PrimitiveName};
 
 use super::layout::{self, Way};
-use crate::engine::context::{Failure, Outcome, View};
+use crate::engine::context::{Environment, Failure, Outcome, View};
+use crate::engine::state_machine::state_machine;
 use crate::engine::{account, quota, registry};
+use crate::features::cache;
+use crate::features::options::SharedOptions;
 
 /// The ID and the type of a primitive.
 pub(super) fn identify(create: &Create) -> Outcome<(PrimitiveId, PrimitiveKind)> {
@@ -26,6 +29,7 @@ pub(super) fn check(view: &View<'_>, create: Option<&Create>, begin: Begin) -> O
     if primitive != view.primitive {
         return Err(unnamed());
     }
+    check_adapted(&view.environment, begin)?;
     let level = view.environment.level.get();
     if begin.level > level {
         let message = format!(
@@ -45,7 +49,36 @@ pub(super) fn check(view: &View<'_>, create: Option<&Create>, begin: Begin) -> O
     let bytes = begin.state_bytes.saturating_add(begin.object_bytes).saturating_add(begin.message_bytes);
     let added_bytes =
         account::check_growth(view.store, view.environment, create, (bytes, begin.earlier_bytes))?;
-    Ok(UndoResponse { added_bytes, ..response })
+    Ok(UndoResponse { added_bytes, keeps_options: keeps_options(view, create, begin)?, ..response })
+}
+
+/// Rejects the records of a client that sends them as they are in the backup.
+pub(super) fn check_adapted(environment: &Environment<'_>, begin: Begin) -> Outcome<()> {
+    if begin.is_adapted || !environment.has(Feature::HarmlessUndo) {
+        return Ok(());
+    }
+    let message =
+        "the undo comes from an earlier version of Synod, and could harm current data: update the CLI";
+    Err(Failure::rejected(ErrorCode::NotSupported, message))
+}
+
+/// Whether the options of the backup are left out, because the primitive has others, or data that they would harm.
+pub(super) fn keeps_options(view: &View<'_>, create: &Create, begin: Begin) -> Outcome<bool> {
+    let is_optional = !begin.replace && view.environment.has(Feature::HarmlessUndo);
+    let Some(options) = create.options.as_ref().and_then(|it| it.of_type.as_ref()).filter(|_| is_optional)
+    else {
+        return Ok(false);
+    };
+    let Some(found) = registry::description_of(view.store, view.primitive)? else { return Ok(false) };
+    if found.options.is_some() {
+        return Ok(found.options != create.options);
+    }
+    let (_, kind) = identify(create)?;
+    // The maximum of a multimap is for each key.
+    let length = state_machine(kind).usage(view)?.length.filter(|_| !kind.is_keyed());
+    Ok(SharedOptions::of(options).check_len(0, length.unwrap_or(0)).is_err()
+        || cache::would_evict(view, kind, options)?
+        || layout::of(kind)?.keys.map_or(Ok(false), |keys| keys.is_harmed_by(view, options))?)
 }
 
 /// An undo must not fill the partition only to fail: that would reject the writes of other clients.

@@ -1,18 +1,24 @@
 //! The client's part of an undo: the records of a primitive in the state of a backup. The work grows with that state.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 use synod_proto::map::v1::Transaction;
-use synod_proto::primitive::v1::{Description, Usage, undo};
+use synod_proto::primitive::v1::{Description, FenceGuard, Usage, undo};
 use synod_storage::state::{Fault, KeyRange, StateStore, Table, pair_bytes};
 use synod_types::internal::Feature;
-use synod_types::{Error, Index, PrimitiveId, PrimitiveKind};
+use synod_types::{Error, ErrorCode, Index, LogTime, PrimitiveId, PrimitiveKind};
 
-use super::layout;
+use super::merge::Index as KeyIndex;
 use super::staging::TABLES;
+use super::times::{self, Shift};
+use super::{layout, tokens};
+use crate::engine::apply::fire;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::recovery::all_primitives;
 use crate::engine::split::end_transaction;
 use crate::engine::state_machine::state_machine;
+use crate::engine::timers::take_due;
 use crate::records::keys::{self, Record};
 
 /// The state of a partition in a backup, without anything in progress.
@@ -22,7 +28,21 @@ pub struct Settled<'a> {
     /// The feature level of the backup.
     level: u32,
     /// The keys of all timers, by their primitive.
-    timers: std::collections::BTreeMap<PrimitiveId, Vec<Bytes>>,
+    timers: BTreeMap<PrimitiveId, Vec<Bytes>>,
+}
+
+/// What one partition of the running group gets of a primitive.
+#[derive(Clone, Copy)]
+pub struct Portion<'a> {
+    /// Whether a key of a keyed primitive belongs to that partition.
+    pub is_wanted: &'a dyn Fn(&[u8]) -> bool,
+    /// The log time of that partition minus that of the backup, at the same moment.
+    pub shift_ms: i64,
+}
+
+impl Portion<'_> {
+    /// All keys, for a partition with the log time of the backup.
+    pub const ALL: Self = Self { is_wanted: &|_| true, shift_ms: 0 };
 }
 
 /// Gets the records of a primitive.
@@ -49,7 +69,7 @@ impl<'a> Settled<'a> {
                 break;
             }
         }
-        let mut timers = std::collections::BTreeMap::<_, Vec<_>>::new();
+        let mut timers = BTreeMap::<_, Vec<_>>::new();
         for key in store.keys(Table::Timers, KeyRange::all()) {
             let Some((_, primitive, subkey)) = keys::parse_timer(&key) else { continue };
             // A merge sets its own timers, and a map can have one for each key.
@@ -83,6 +103,46 @@ impl<'a> Settled<'a> {
         Ok(found)
     }
 
+    /// The state in which some primitives would be at a later log time. Only for [`Self::count`].
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub fn at(&self, time: LogTime, primitives: &[(PrimitiveKind, Description)]) -> Result<Self, Error> {
+        let mut store =
+            self.store.fork().ok_or_else(|| Error::new(ErrorCode::Internal, "cannot copy the state"))?;
+        let mut environment = self.environment;
+        let selected = BTreeSet::from_iter(primitives.iter().map(|(_, it)| PrimitiveId(it.primitive)));
+        while let Some(due) = take_due(&mut *store, time)? {
+            if selected.contains(&due.primitive) {
+                environment.index = environment.index.next();
+                fire(&mut *store, environment, due, &mut Vec::new(), &mut Vec::new()).map_err(error)?;
+            }
+        }
+        Ok(Self { store, environment, level: self.level, timers: BTreeMap::new() })
+    }
+
+    /// The number of keys or messages. A primitive without those counts as 1 if it has data.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub fn count(
+        &self,
+        (kind, description): &(PrimitiveKind, Description),
+        portion: Portion<'_>,
+    ) -> Result<u64, Error> {
+        let view = View::new(&*self.store, self.environment, PrimitiveId(description.primitive));
+        count(&view, *kind, portion).map_err(error)
+    }
+
+    /// The fencing tokens that guard a primitive. Its [records](Self::records) lack them.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub fn tokens(&self, description: &Description) -> Result<Vec<FenceGuard>, Error> {
+        let view = View::new(&*self.store, self.environment, PrimitiveId(description.primitive));
+        tokens::stored(&view).map_err(error)
+    }
+
     /// What a partition must know before it gets the [records](Self::records), and the length of the primitive here.
     ///
     /// # Errors
@@ -90,13 +150,17 @@ impl<'a> Settled<'a> {
     pub fn measure(
         &self,
         primitive: &(PrimitiveKind, Description),
-        is_wanted: &dyn Fn(&[u8]) -> bool,
+        portion: Portion<'_>,
     ) -> Result<(undo::Begin, Option<u64>), Error> {
         let (kind, description) = primitive;
-        let mut begin =
-            undo::Begin { level: self.level, temporary: description.temporary, ..Default::default() };
+        let mut begin = undo::Begin {
+            level: self.level,
+            temporary: description.temporary,
+            is_adapted: true,
+            ..Default::default()
+        };
         let mut items = 0;
-        self.records(primitive, is_wanted, &mut |undo::Record { table, key, value, .. }| {
+        self.records(primitive, portion, &mut |undo::Record { table, key, value, .. }| {
             let table = TABLES.into_iter().find(|it| *it as u32 == table).unwrap_or(Table::Data);
             begin.state_bytes += pair_bytes(table, &keys::join([&[0; 8], &key]), &value);
             match table {
@@ -111,18 +175,19 @@ impl<'a> Settled<'a> {
         Ok((begin, if kind.is_keyed() { Some(items) } else { length }))
     }
 
-    /// Passes on the records of a primitive. Of a keyed one, it leaves out the keys that are not wanted.
+    /// Passes on the records of a portion of a primitive, with translated times.
     ///
     /// # Errors
     /// If the store or the sink fails.
     pub fn records(
         &self,
         (kind, description): &(PrimitiveKind, Description),
-        is_wanted: &dyn Fn(&[u8]) -> bool,
+        Portion { is_wanted, shift_ms }: Portion<'_>,
         sink: Sink<'_>,
     ) -> Result<(), Error> {
         let view = View::new(&*self.store, self.environment, PrimitiveId(description.primitive));
         let layout = layout::of(*kind).map_err(error)?;
+        let mut sink = |record| sink(times::translate(layout.times, record, Shift(shift_ms)).map_err(error)?);
         let second = layout.whole.map_or(Ok(0), |whole| whole.second_contents(&view)).map_err(error)?;
         let contents =
             [layout.contents(&view).map_err(error)?, second].into_iter().filter(|number| *number != 0);
@@ -137,7 +202,8 @@ impl<'a> Settled<'a> {
                 let is_foreign = kind.is_keyed() && record == Record::Item as u8 && !is_wanted(subkey);
                 // These refer to the hidden contents of an import.
                 let is_hidden = !in_contents && record == Record::Header as u8 && !subkey.is_empty();
-                if !is_foreign && !is_hidden {
+                let is_token = !in_contents && record == Record::Fence as u8;
+                if !is_foreign && !is_hidden && !is_token {
                     let key = Bytes::copy_from_slice(key.get(8..).unwrap_or_default());
                     sink(undo::Record {
                         table: table as u32,
@@ -153,6 +219,21 @@ impl<'a> Settled<'a> {
             sink(undo::Record { table: Table::Data as u32, key: key.clone(), ..Default::default() })
         })
     }
+}
+
+fn count(view: &View<'_>, kind: PrimitiveKind, portion: Portion<'_>) -> Outcome<u64> {
+    let layout = layout::of(kind)?;
+    Ok(match (layout.keys, layout.whole) {
+        _ if kind.is_keyed() => {
+            let holder =
+                if layout.has_contents { PrimitiveId(layout.contents(view)?) } else { view.primitive };
+            let all = view.store.keys(Table::Data, keys::data_range(holder, Record::Item, b""));
+            all.filter(|key| (portion.is_wanted)(keys::subkey(key))).count() as u64
+        }
+        (Some(keys), _) if keys.index() == KeyIndex::Single => keys.version(view, b"")?.is_some().into(),
+        (None, Some(whole)) if kind != PrimitiveKind::Stream => whole.has_data(view)?.into(),
+        _ => state_machine(kind).usage(view)?.length.unwrap_or(0),
+    })
 }
 
 /// Ends the requests that wait for messages.

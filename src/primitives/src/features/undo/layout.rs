@@ -5,6 +5,7 @@ use synod_types::PrimitiveKind;
 use super::merge::{Index, Keys};
 use super::sketches::Sketch;
 use super::swap::Whole;
+use super::times::Times;
 use crate::engine::context::{Failure, Outcome, View};
 use crate::kinds::{
     counter, hash, indexed_map, keyspace, list, map, multimap, objects, queue, set, stream, value,
@@ -14,8 +15,9 @@ use crate::records::keys::Record;
 /// What an undo must know about a type.
 #[derive(Clone, Copy)]
 pub(super) struct Layout {
-    has_contents: bool,
-    keys: Option<&'static dyn Keys>,
+    pub(super) has_contents: bool,
+    pub(super) times: &'static dyn Times,
+    pub(super) keys: Option<&'static dyn Keys>,
     pub(super) whole: Option<&'static dyn Whole>,
 }
 
@@ -41,11 +43,16 @@ pub fn can_undo(kind: PrimitiveKind) -> bool {
 pub(super) fn of(kind: PrimitiveKind) -> Outcome<Layout> {
     let merged = |keys: &'static dyn Keys| Layout {
         has_contents: matches!(keys.index(), Index::Contents(_)),
+        times: keys,
         keys: Some(keys),
         whole: None,
     };
-    let swapped =
-        |has_contents, whole: &'static dyn Whole| Layout { has_contents, keys: None, whole: Some(whole) };
+    let swapped = |has_contents, whole: &'static dyn Whole| Layout {
+        has_contents,
+        times: whole,
+        keys: None,
+        whole: Some(whole),
+    };
     Ok(match kind {
         PrimitiveKind::Counter => merged(&counter::Counter),
         PrimitiveKind::Value => merged(&value::Value),

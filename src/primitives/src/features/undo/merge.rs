@@ -2,19 +2,25 @@
 //!
 //! It walks through the keys of the copy in their order. To replace, it also walks through those that the primitive had at the
 //! commit. So a reader finds the old or the new value of a key, and the copy shrinks as the primitive grows.
+//!
+//! A cache takes only what it has room for. So one that is replaced first loses the keys that the copy lacks.
 
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::{Create, UndoResponse};
 use synod_storage::state::Table;
-use synod_types::internal::Reason;
+use synod_types::internal::{Feature, Reason};
 use synod_types::{ErrorCode, LogTime};
 
 use super::layout::{self, Way};
 use super::staging::{Staged, Staging};
+use super::times::Times;
 use super::{UNDOS, Undos, admit, reject_unreadable};
 use crate::engine::apply::remove_unused;
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::registry;
-use crate::features::cache::Cache;
+use crate::engine::state_machine::state_machine;
+use crate::features::cache::{self, Cache};
+use crate::features::options::SharedOptions;
 use crate::records::contents::PAUSE_MS_MAX;
 use crate::records::keys::{self, Record};
 
@@ -33,12 +39,17 @@ pub(crate) enum Index {
 }
 
 /// A type that returns key by key. A method must read the copy before it writes, because a timer cannot be undone.
-pub(crate) trait Keys: Sync {
+pub(crate) trait Keys: Times {
     fn index(&self) -> Index;
 
     /// How many keys one timer can move. By default 1: trees, receipts and contents are named after the index of their timer.
     fn at_once(&self) -> usize {
         1
+    }
+
+    /// Whether options would harm the data of a primitive without options, apart from the limits that several types share.
+    fn is_harmed_by(&self, _: &View<'_>, _: &OfType) -> Outcome<bool> {
+        Ok(false)
     }
 
     /// Runs with the commit. Returns the greatest version that a key can have so far.
@@ -70,13 +81,21 @@ pub(crate) struct Step<'a> {
     pub(crate) moved: u64,
     /// Versions up to this one are overwritten.
     mark: Option<u64>,
+    holds_length: bool,
 }
 
 /// What has happened to a key of the copy.
 pub(crate) enum Taken {
     Restored,
-    /// It has expired, or must not return.
+    /// It has no data.
     Skipped,
+    /// A client has written the key while its parts moved.
+    Kept,
+    Expired,
+    /// It would exceed a limit of the primitive.
+    NoRoom,
+    /// It belongs to a lease, so it can be a lock.
+    Leased,
     /// So many of its parts have moved, and more follow.
     Partly(u64),
 }
@@ -97,6 +116,12 @@ pub(super) struct Merge {
     /// Tells the primitive from one that is created after its deletion.
     #[prost(uint64, tag = "5")]
     created_index: u64,
+    /// Whether this is the first walk through a cache, which only removes keys.
+    #[prost(bool, tag = "6")]
+    is_pruning: bool,
+    /// Whether the maximum length applies. It does not if the primitive only becomes what it was in the backup.
+    #[prost(bool, tag = "7")]
+    holds_length: bool,
 }
 
 impl Step<'_> {
@@ -104,6 +129,23 @@ impl Step<'_> {
     pub(crate) fn overwrites(&self, version: u64) -> bool {
         self.mark.is_some_and(|mark| version <= mark)
     }
+
+    /// Whether more elements would exceed the maximum length, so that the writes of clients would fail.
+    pub(crate) fn exceeds_length(
+        &self,
+        context: &Context<'_>,
+        len: impl FnOnce(&View<'_>) -> Outcome<u64>,
+        added: u64,
+    ) -> Outcome<bool> {
+        Ok(self.holds_length
+            && SharedOptions::read(context)?.check_len(len(&context.view())?, added).is_err())
+    }
+}
+
+/// Whether a cache would evict entries if one got this size. One that does not exist has no size before.
+pub(crate) fn exceeds_cache(context: &mut Context<'_>, before: Option<u64>, after: u64) -> bool {
+    context.environment.has(Feature::HarmlessUndo)
+        && context.cache().is_some_and(|cache| !cache.has_room(before, after))
 }
 
 /// The TTL that ends at a deadline, if there is one. `None` if it has passed.
@@ -124,6 +166,18 @@ impl Index {
         } else {
             view.primitive.get()
         }))
+    }
+
+    /// The number under which a copy has these records.
+    const fn copy(self, staged: Staged) -> u64 {
+        if let Self::Contents(_) = self { staged.contents } else { staged.own }
+    }
+
+    /// The record and the key of a place.
+    fn parse(self, place: &[u8]) -> Outcome<(Record, &[u8])> {
+        let parsed = place.split_first().filter(|(_, key)| key.is_empty() == (self == Self::Single));
+        let parsed = parsed.and_then(|(at, key)| Some((*self.records().get(usize::from(*at))?, key)));
+        parsed.ok_or_else(|| Failure::unreadable("key"))
     }
 
     /// The first place from one on.
@@ -147,6 +201,31 @@ impl Index {
 }
 
 impl Merge {
+    /// Removes the next key of the primitive if the copy lacks it.
+    fn prune(
+        &mut self,
+        context: &mut Context<'_>,
+        (keys, staged): (&dyn Keys, Staged),
+        counts: &mut UndoResponse,
+    ) -> Outcome<()> {
+        let index = keys.index();
+        let view = context.view();
+        let Some(place) = index.first(&index.holder(&view)?, &self.next).filter(|old| *old <= self.last)
+        else {
+            (self.is_pruning, self.next) = (false, Vec::new());
+            return Ok(());
+        };
+        let (record, key) = index.parse(&place)?;
+        if !view.within(index.copy(staged)).contains(record, key)
+            && keys.version(&view, key)?.is_some_and(|version| Some(version) <= self.mark)
+        {
+            keys.remove(context, key)?;
+            counts.removed += 1;
+        }
+        self.next = [place.as_slice(), b"\0"].concat();
+        Ok(())
+    }
+
     /// Moves or removes the next key, or a part of it. Returns whether there was one.
     fn advance(
         &mut self,
@@ -154,17 +233,19 @@ impl Merge {
         (keys, staged): (&dyn Keys, Staged),
         counts: &mut UndoResponse,
     ) -> Outcome<bool> {
+        if self.is_pruning {
+            return self.prune(context, (keys, staged), counts).map(|()| true);
+        }
         let index = keys.index();
         let view = context.view();
-        let copy = if let Index::Contents(_) = index { staged.contents } else { staged.own };
+        let copy = index.copy(staged);
         let new = index.first(&view.within(copy), &self.next);
         let old = if self.last.is_empty() { None } else { index.first(&index.holder(&view)?, &self.next) };
         let old = old.filter(|old| *old <= self.last);
         let Some(place) = new.iter().chain(&old).min() else { return Ok(false) };
-        let parsed = place.split_first().filter(|(_, key)| key.is_empty() == (index == Index::Single));
-        let parsed = parsed.and_then(|(at, key)| Some((*index.records().get(usize::from(*at))?, key)));
-        let (record, key) = parsed.ok_or_else(|| Failure::unreadable("key"))?;
-        let step = Step { staged, record, key, moved: self.moved, mark: self.mark };
+        let (record, key) = index.parse(place)?;
+        let step =
+            Step { staged, record, key, moved: self.moved, mark: self.mark, holds_length: self.holds_length };
         let mut is_obsolete = self.mark.is_some() && old.as_ref() == Some(place);
         if new.as_ref() == Some(place) {
             if step.moved == 0 && keys.rival(&view, &step)?.is_some_and(|version| !step.overwrites(version)) {
@@ -177,6 +258,11 @@ impl Merge {
                     }
                     Taken::Restored => (counts.restored, is_obsolete) = (counts.restored + 1, false),
                     Taken::Skipped => {}
+                    _ if !context.environment.has(Feature::HarmlessUndo) => {}
+                    Taken::Kept => counts.kept += 1,
+                    Taken::Expired => counts.expired += 1,
+                    Taken::NoRoom => counts.no_room += 1,
+                    Taken::Leased => counts.leased += 1,
                 }
             }
         }
@@ -194,7 +280,7 @@ impl Merge {
 impl Undos<'_> {
     /// Until the merge ends, the primitive does not disappear when it is unused.
     pub(super) fn start_merge(&mut self, staging: &mut Staging, keys: &dyn Keys) -> Outcome<()> {
-        let (primitive, _) = admit::identify(&staging.create)?;
+        let (primitive, kind) = admit::identify(&staging.create)?;
         let found = registry::description_of(&*self.store, primitive)?;
         let replace = staging.begin.replace;
         staging.begin.temporary &= found.as_ref().is_none_or(|it| it.temporary);
@@ -203,7 +289,8 @@ impl Undos<'_> {
         if replace {
             registry::delete(self.store, primitive)?;
         }
-        if replace || found.is_none_or(|it| it.options.is_none()) {
+        let has_options = found.is_some_and(|it| it.options.is_some());
+        if replace || !(has_options || staging.response.keeps_options) {
             self.create(staging.create.clone(), false)?;
         }
         let mark = keys.begin(&mut self.context(primitive), staging.staged(), replace)?;
@@ -214,8 +301,13 @@ impl Undos<'_> {
         };
         let created_index =
             registry::description_of(&*self.store, primitive)?.map_or(0, |it| it.created_index);
-        staging.merge =
-            Some(Merge { mark: replace.then_some(mark), last, created_index, ..Merge::default() });
+        let mut merge = Merge { mark: replace.then_some(mark), last, created_index, ..Merge::default() };
+        if self.is_harmless() {
+            let length = state_machine(kind).usage(&self.view(primitive))?.length;
+            merge.holds_length = !replace && (has_options || length > Some(0));
+            merge.is_pruning = replace && cache::is_cache(staging.create.options.as_ref());
+        }
+        staging.merge = Some(merge);
         self.continue_after(staging, 0)
     }
 
@@ -260,6 +352,13 @@ impl Undos<'_> {
             ));
         };
         let mut cache = Cache::read(&*self.store, primitive)?;
+        // The room in a cache is known only when its entries are counted.
+        if self.is_harmless()
+            && let Some(cache) = &mut cache
+            && cache::count_now(self.store, &self.environment, (primitive, kind), cache)?
+        {
+            return Ok(true);
+        }
         let mut context =
             Context::new(self.store, self.environment, primitive, self.changes).with_cache(cache.as_mut());
         let mut has_more = Ok(true);

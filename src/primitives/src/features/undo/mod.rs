@@ -1,6 +1,7 @@
 //! Undo: a primitive of any type that stores data returns from a backup into a running partition.
 //!
-//! 1. The client [extracts](extract) the records of the primitive as they are, and sends them in bounded commands.
+//! 1. The client [extracts](extract) the records of the primitive, and sends them in bounded commands. It adapts their
+//!    [times] and [tokens] to the running partition.
 //! 2. They form a hidden [copy](staging) of the primitive, which ends with the session of the client.
 //! 3. The commit makes the copy visible, in one of the two ways that the [layout] of the type allows. A [swap] happens at once. A
 //!    [merge] moves key after key in timers, as the type's own writes would, and needs no client to complete.
@@ -8,7 +9,10 @@
 //! Invariants:
 //! - Nothing is visible before the commit.
 //! - Existing data changes only with `replace`. A key that is written after the commit stays, even then.
-//! - Deadlines stay as they were. Versions come from the index of this partition, and no fencing token falls.
+//! - Nothing is evicted or discarded to make room, and the options of the backup apply only to data that they do not harm.
+//! - Deadlines end at the same moment. Versions come from the index of this partition. No fencing token falls or becomes outdated.
+//!
+//! Feature level 5 lacks the last two, and counts nothing that it leaves out. Its undos are only replayed.
 //!
 //! The partition cannot check the records of a swap, so only an administrator of the whole group can send these commands.
 
@@ -22,10 +26,14 @@ mod staging;
 pub(crate) mod swap;
 #[cfg(test)]
 mod tests;
+pub(crate) mod times;
+pub(crate) mod tokens;
 
-use synod_proto::primitive::v1::undo::{Begin, Raise, Step};
+use synod_proto::primitive::v1::undo::{Begin, Commit, Raise, Step, Survey};
+use synod_proto::primitive::v1::undo_response::Clock;
 use synod_proto::primitive::v1::{Create, Undo, UndoResponse};
 use synod_storage::state::StateStore;
+use synod_types::internal::Feature;
 use synod_types::{ErrorCode, PrimitiveId, SessionId};
 
 use self::layout::Way;
@@ -34,14 +42,19 @@ use self::staging::Staging;
 use crate::Change;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
+use crate::engine::recovery::epoch::epoch;
 use crate::engine::registry::{self, Lifetime};
 use crate::features::fences;
+use crate::records::deadlines;
 
 /// The primitive of the timers and the ownership of all undos. No primitive has this ID.
 pub(crate) const UNDOS: PrimitiveId = PrimitiveId(6);
 
 /// The greatest index that an undo can ask for. JSON has no greater integers.
 const INDEX_MAX: u64 = 1 << 53;
+
+/// How many locks a survey can name.
+const LOCKS_MAX: u64 = 1_000;
 
 /// The undos of a partition.
 pub(crate) struct Undos<'a> {
@@ -66,14 +79,17 @@ impl Undos<'_> {
                     ..Default::default()
                 })
             }
+            Step::Survey(Survey { locks }) => self.survey(&locks),
             Step::Check(begin) => admit::check(&self.view(primitive), create, begin),
             Step::Begin(begin) => self.begin(primitive, create, begin),
             Step::Add(add) => {
                 let staged = Staging::uncommitted(&self.view(UNDOS), id)?.staged();
                 staged.add(self.store, self.environment.limits, add.records).map(|()| UndoResponse::default())
             }
-            Step::Commit(_) => {
-                let staging = Staging::uncommitted(&self.view(UNDOS), id)?;
+            Step::Commit(Commit { keeps_options }) => {
+                let mut staging = Staging::uncommitted(&self.view(UNDOS), id)?;
+                admit::check_adapted(&self.environment, staging.begin)?;
+                staging.response.keeps_options = keeps_options;
                 if admit::identify(&staging.create)?.0 != primitive {
                     return Err(Failure::invalid_field(
                         "id",
@@ -114,6 +130,27 @@ impl Undos<'_> {
         Context::new(self.store, self.environment, primitive, self.changes)
     }
 
+    /// Whether this is more than the replay of an undo of feature level 5.
+    const fn is_harmless(&self) -> bool {
+        self.environment.has(Feature::HarmlessUndo)
+    }
+
+    fn survey(&self, locks: &[u64]) -> Outcome<UndoResponse> {
+        bounds::count("locks", locks.len(), LOCKS_MAX)?;
+        let clock = Clock {
+            wall_ms: self.environment.wall_ms(),
+            wall_offset_ms: self.environment.wall_offset_ms.unwrap_or(0),
+            epoch: epoch(&*self.store)?,
+        };
+        let held = locks.iter().map(|lock| tokens::lowest_held(&self.view(PrimitiveId(*lock))));
+        Ok(UndoResponse {
+            request_bytes: self.environment.limits.request_bytes,
+            clock: Some(clock),
+            held_tokens: held.collect::<Outcome<_>>()?,
+            ..Default::default()
+        })
+    }
+
     fn begin(
         &mut self,
         primitive: PrimitiveId,
@@ -141,17 +178,34 @@ impl Undos<'_> {
         let (primitive, kind) = admit::identify(&staging.create)?;
         let way = layout::of(kind)?.way(&self.view(primitive), staging.begin.replace)?;
         let own = staging.staged().own;
+        // The primitive can have changed since the undo began.
+        staging.response.keeps_options |=
+            admit::keeps_options(&self.view(primitive), &staging.create, staging.begin)?;
+        if let Way::Swap(whole) = way
+            && self.is_harmless()
+            && !staging.begin.replace
+        {
+            staging.response.no_room = whole.without_room(&self.view(primitive), staging.staged())?;
+        }
         match way {
             Way::Merge(keys) => {
                 self.start_merge(&mut staging, keys)?;
                 fences::adopt(self.store, &self.environment, primitive, own)?;
                 return Ok(staging.response);
             }
+            Way::Swap(_) if staging.response.no_room > 0 => {
+                staging.staged().discard_later(self.store, &self.environment)?;
+            }
             Way::Swap(whole) => {
+                let has_expired = self.is_harmless()
+                    && deadlines::alarm(&self.view(primitive).within(own))?
+                        .is_some_and(|alarm| alarm.deadline <= self.environment.now);
                 self.swap(&staging, whole)?;
                 fences::adopt(self.store, &self.environment, primitive, own)?;
                 staging.staged().discard_own(self.store, &self.environment)?;
-                staging.response.restored = 1;
+                staging.response.restored = u64::from(!has_expired);
+                // The timers of the copy remove them.
+                staging.response.expired = staging.begin.expired.max(has_expired.into());
             }
             Way::Keep => {
                 staging.staged().discard_later(self.store, &self.environment)?;

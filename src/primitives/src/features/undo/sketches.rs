@@ -3,6 +3,7 @@
 use synod_proto::primitive::v1::event::Event;
 
 use super::swap::Whole;
+use super::times::{Times, Translation};
 use crate::engine::context::{Context, Outcome, View};
 use crate::features::sketch;
 
@@ -12,6 +13,13 @@ pub(super) enum Sketch {
     CountMin,
     TopK,
     TDigest,
+}
+
+impl Times for Sketch {
+    /// Only the alarm has a time.
+    fn translate(&self, _: &mut Translation) -> Outcome<()> {
+        Ok(())
+    }
 }
 
 impl Whole for Sketch {

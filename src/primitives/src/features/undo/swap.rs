@@ -5,7 +5,8 @@ use synod_proto::primitive::v1::Create;
 use synod_storage::state::{KeyRange, Table};
 
 use super::layout::{self, Contents};
-use super::staging::Staging;
+use super::staging::{Staged, Staging};
+use super::times::Times;
 use super::{Undos, admit};
 use crate::engine::apply::remove_unused;
 use crate::engine::context::{Context, Failure, Outcome, View};
@@ -14,7 +15,7 @@ use crate::engine::{registry, timers};
 use crate::records::keys::{self, Record, Timer};
 
 /// A type that returns as a whole. It has few records outside of its contents.
-pub(crate) trait Whole: Sync {
+pub(crate) trait Whole: Times {
     /// Whether a swap would lose anything.
     fn has_data(&self, view: &View<'_>) -> Outcome<bool>;
 
@@ -26,6 +27,16 @@ pub(crate) trait Whole: Sync {
     /// Further contents, which the copy unites with the first ones. By default 0, for none.
     fn second_contents(&self, _: &View<'_>) -> Outcome<u64> {
         Ok(0)
+    }
+
+    /// How many messages of the copy cannot return, because they exceed the limits in the primitive's own options. By default 0.
+    fn without_room(&self, _: &View<'_>, _: Staged) -> Outcome<u64> {
+        Ok(0)
+    }
+
+    /// Prepares the primitive for its deletion, if that would end the work of its clients.
+    fn make_way(&self, _: &mut Context<'_>, _: Staged) -> Outcome<()> {
+        Ok(())
     }
 
     /// Continues above the last number of the replaced primitive, and tells watchers.
@@ -40,6 +51,9 @@ impl Undos<'_> {
         let is_temporary = staging.begin.temporary && found.as_ref().is_none_or(|it| it.temporary);
         // Rejects another primitive with the same ID.
         self.create(Create { options: None, ..staging.create.clone() }, is_temporary)?;
+        if self.is_harmless() {
+            whole.make_way(&mut self.context(primitive), staging.staged())?;
+        }
         state_machine(kind).delete(&mut self.context(primitive))?;
         registry::delete(self.store, primitive)?;
         self.create(staging.create.clone(), is_temporary)?;

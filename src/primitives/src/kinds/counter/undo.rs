@@ -6,6 +6,7 @@ use crate::engine::state_machine::StateMachine as _;
 use crate::features::expiry;
 use crate::features::undo::Staged;
 use crate::features::undo::merge::{Index, Keys, Step, Taken, ttl_ms};
+use crate::features::undo::times::{Times, Translation};
 use crate::records::deadlines;
 
 impl Keys for Counter {
@@ -34,12 +35,20 @@ impl Keys for Counter {
         let copy = context.view().within(step.staged.own);
         let value = super::read(&copy)?;
         let deadline = deadlines::alarm(&copy)?.map(|timer| timer.deadline);
-        let Some(ttl_ms) = ttl_ms(context, deadline).filter(|_| value != 0) else {
+        if value == 0 {
             return Ok(Taken::Skipped);
-        };
+        }
+        let Some(ttl_ms) = ttl_ms(context, deadline) else { return Ok(Taken::Expired) };
         let previous = super::read(&context.view())?;
         super::write(context, previous, value)?;
         expiry::disarm(context)?;
         ttl_ms.map_or(Ok(()), |ttl_ms| expiry::arm(context, ttl_ms)).map(|()| Taken::Restored)
+    }
+}
+
+impl Times for Counter {
+    /// Only the alarm has a time.
+    fn translate(&self, _: &mut Translation) -> Outcome<()> {
+        Ok(())
     }
 }

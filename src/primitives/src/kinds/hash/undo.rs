@@ -7,7 +7,8 @@ use super::Hash;
 use crate::engine::context::{Context, Outcome, View};
 use crate::features::undo::collections::{self, Moved, text};
 use crate::features::undo::merge::{Index, Keys, Step, Taken};
-use crate::records::collection;
+use crate::features::undo::times::{Times, Translation};
+use crate::records::collection::{self, Collection};
 use crate::records::keys::Record;
 
 impl Keys for Hash {
@@ -36,5 +37,11 @@ impl Keys for Hash {
             super::emit(context, text(step.key)?, EventKind::Updated(Updated { fields: fields.collect() }));
         }
         Ok(taken)
+    }
+}
+
+impl Times for Hash {
+    fn translate(&self, copy: &mut Translation) -> Outcome<()> {
+        copy.content::<Collection>(Record::Item)
     }
 }

@@ -8,6 +8,7 @@ use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::recovery;
 use crate::features::undo::Staged;
 use crate::features::undo::merge::{AT_ONCE, Index, Keys, Step, Taken, ttl_ms};
+use crate::features::undo::times::{Shift, Times, Translate, Translation};
 use crate::records::keys::{self, Record};
 
 fn at(view: &View<'_>, index: &[u8]) -> Outcome<Option<Stored>> {
@@ -66,8 +67,11 @@ impl Keys for IndexedMap {
         let copy = copy(&context.view(), step)?;
         let mut index = number(step.key)?;
         let Some(ttl_ms) = ttl_ms(context, copy.timer.map(|it| it.timer().deadline)) else {
-            return Ok(Taken::Skipped);
+            return Ok(Taken::Expired);
         };
+        if step.exceeds_length(context, |view| Ok(Header::read(view)?.entries), 1)? {
+            return Ok(Taken::NoRoom);
+        }
         context.within(step.staged.contents).delete(Record::Request, copy.key.as_bytes())?;
         if let Some((index, rival)) = with_key(&context.view(), &copy.key)? {
             super::remove(context, index, rival, false)?;
@@ -89,5 +93,17 @@ impl Keys for IndexedMap {
         let entry = Stored { version, ..copy }.write(&mut contents, index, ttl_ms, None)?;
         super::emit(context, &entry.key.clone(), EventKind::Appended(Appended { entry: Some(entry) }));
         Ok(Taken::Restored)
+    }
+}
+
+impl Times for IndexedMap {
+    fn translate(&self, copy: &mut Translation) -> Outcome<()> {
+        copy.content::<Stored>(Record::Item)
+    }
+}
+
+impl Translate for Stored {
+    fn translate(&mut self, shift: Shift) {
+        self.timer.translate(shift);
     }
 }

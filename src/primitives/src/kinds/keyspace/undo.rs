@@ -7,13 +7,14 @@ use bytes::Bytes;
 use synod_proto::keyspace::v1::Options;
 use synod_types::ErrorCode;
 
-use super::record::Header;
+use super::record::{Header, Lease};
 use super::write::Writer;
 use super::{Keyspace, compact, history, import, long_write, recovery};
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::features::undo::Staged;
 use crate::features::undo::merge::{Index, Keys, Step, Taken};
 use crate::features::undo::swap::Whole;
+use crate::features::undo::times::{Shift, Times, Translate, Translation};
 use crate::records::keys::Record;
 
 impl Whole for Keyspace {
@@ -69,10 +70,32 @@ impl Keys for Keyspace {
 
     fn take(&self, context: &mut Context<'_>, step: &Step<'_>) -> Outcome<Taken> {
         let copy = history::current(&context.view().within(step.staged.contents), step.key)?;
-        let Some(copy) = copy.filter(|copy| copy.lease == 0) else { return Ok(Taken::Skipped) };
+        let Some(copy) = copy.filter(|copy| copy.lease == 0) else { return Ok(Taken::Leased) };
         let mut writer = Writer::new(Header::read(&context.view())?, context);
         let found = history::current(&writer.view(), step.key)?;
         writer.put(&Bytes::copy_from_slice(step.key), copy.value, 0, found.as_ref())?;
         writer.finish().map(|_| Taken::Restored)
+    }
+}
+
+impl Times for Keyspace {
+    fn translate(&self, copy: &mut Translation) -> Outcome<()> {
+        copy.header::<Header>()?;
+        copy.content::<Lease>(Record::Holder)
+    }
+}
+
+impl Translate for Header {
+    fn translate(&mut self, shift: Shift) {
+        self.compaction.translate(shift);
+        self.aging.translate(shift);
+        self.leases_restarted_ms.translate(shift);
+    }
+}
+
+impl Translate for Lease {
+    fn translate(&mut self, shift: Shift) {
+        self.renewed_ms.translate(shift);
+        self.timer.translate(shift);
     }
 }

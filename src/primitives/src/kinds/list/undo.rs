@@ -6,8 +6,9 @@ use super::{List, Values};
 use crate::engine::context::{Context, Outcome, View};
 use crate::features::expiry;
 use crate::features::undo::Staged;
-use crate::features::undo::collections::take_first;
+use crate::features::undo::collections::{has_runs, take_first};
 use crate::features::undo::merge::{Index, Keys, Step, Taken, ttl_ms};
+use crate::features::undo::times::{Times, Translation};
 use crate::records::deadlines;
 use crate::records::keys::Record;
 use crate::records::tree::Place;
@@ -44,7 +45,11 @@ impl Keys for List {
         let view = context.view().within(step.staged.own);
         let mut copy = Values::read(&view)?;
         let deadline = deadlines::alarm(&view)?.map(|timer| timer.deadline);
-        let Some(ttl_ms) = ttl_ms(context, deadline) else { return Ok(Taken::Skipped) };
+        let Some(ttl_ms) = ttl_ms(context, deadline) else { return Ok(Taken::Expired) };
+        let len = |view: &View<'_>| Values::read(view).map(|list| list.values.len() + list.gaps.len() as u64);
+        if step.exceeds_length(context, len, copy.values.len())? {
+            return Ok(Taken::NoRoom);
+        }
         let mut staged = context.within(step.staged.own);
         let values =
             Vec::from_iter(take_first(&mut staged, &mut copy.values)?.into_iter().map(|it| it.value));
@@ -55,13 +60,25 @@ impl Keys for List {
         let mut list = Values::read(&context.view())?;
         let position = step.moved.min(list.values.len());
         let count = values.len() as u64;
-        for (place, value) in (position..).zip(&values) {
-            list.values.insert(context, Place::Position(place), super::element(value.clone()))?;
+        let elements = values.iter().cloned().map(super::element);
+        if has_runs(context) {
+            list.values.insert_all(context, position, elements)?;
+        } else {
+            for (place, element) in (position..).zip(elements) {
+                list.values.insert(context, Place::Position(place), element)?;
+            }
         }
         list.note_inserted(position, count, false);
         list.write(context)?;
         ttl_ms.map_or(Ok(()), |ttl_ms| expiry::arm(context, ttl_ms))?;
         super::emit(context, EventKind::Inserted(Inserted { position, values }));
         Ok(if copy.values.len() == 0 { Taken::Restored } else { Taken::Partly(step.moved + count) })
+    }
+}
+
+impl Times for List {
+    /// Only the alarm has a time.
+    fn translate(&self, _: &mut Translation) -> Outcome<()> {
+        Ok(())
     }
 }

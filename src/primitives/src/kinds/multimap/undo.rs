@@ -6,7 +6,8 @@ use super::MultiMap;
 use crate::engine::context::{Context, Outcome, View};
 use crate::features::undo::collections::{self, Moved, text};
 use crate::features::undo::merge::{Index, Keys, Step, Taken};
-use crate::records::collection;
+use crate::features::undo::times::{Times, Translation};
+use crate::records::collection::{self, Collection};
 use crate::records::keys::Record;
 
 impl Keys for MultiMap {
@@ -33,5 +34,11 @@ impl Keys for MultiMap {
             super::emit(context, text(step.key)?, EventKind::Added(Added { values }));
         }
         Ok(taken)
+    }
+}
+
+impl Times for MultiMap {
+    fn translate(&self, copy: &mut Translation) -> Outcome<()> {
+        copy.content::<Collection>(Record::Item)
     }
 }

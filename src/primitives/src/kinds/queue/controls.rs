@@ -16,6 +16,7 @@ use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::engine::timers::StoredTimer;
+use crate::features::undo::times::{Shift, Translate};
 use crate::records::deadlines;
 use crate::records::keys::Record;
 
@@ -49,6 +50,13 @@ pub(super) struct Controls {
     dead_max_age_ms: u64,
     #[prost(message, optional, tag = "5")]
     wake: Option<StoredTimer>,
+}
+
+impl Translate for Controls {
+    fn translate(&mut self, shift: Shift) {
+        self.wake.translate(shift);
+        self.next_ns.translate(Shift(shift.0.saturating_mul(NS_PER_MS.cast_signed())));
+    }
 }
 
 const fn nanoseconds(time: LogTime) -> u64 {

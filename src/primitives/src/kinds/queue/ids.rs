@@ -13,6 +13,7 @@ use super::record::{self, ID, MIDDLE, Stored};
 use super::transition::Transition;
 use crate::engine::context::{Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
+use crate::features::undo::times::{Shift, Translate};
 use crate::records::deadlines;
 use crate::records::keys::Record;
 
@@ -21,12 +22,18 @@ const WINDOW: &[u8; 9] = b"window of";
 
 /// A stored ID. The tags are persisted: they and their meaning never change.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Entry {
+pub(super) struct Entry {
     /// Empty if the message has left.
     #[prost(bytes = "vec", tag = "1")]
     place: Vec<u8>,
     #[prost(message, optional, tag = "2")]
     window: Option<StoredTimer>,
+}
+
+impl Translate for Entry {
+    fn translate(&mut self, shift: Shift) {
+        self.window.translate(shift);
+    }
 }
 
 impl Entry {

@@ -15,6 +15,7 @@ use super::transition::Transition;
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::features::undo::Staged;
 use crate::features::undo::merge::{Index, Keys, Step, Taken, ttl_ms};
+use crate::features::undo::times::{Shift, Times, Translate, Translation};
 use crate::records::keys::Record;
 
 /// The message of a step, with the ID that it had. One that an earlier feature level has stored without an ID gets one from its
@@ -32,6 +33,15 @@ impl Keys for Queue {
     /// The duplicate windows come last, or they would make their own messages look known.
     fn index(&self) -> Index {
         Index::Contents(&[Record::Holder, Record::Item, RETRYING, POSTPONED, Record::Dead, ID])
+    }
+
+    /// A maximum age discards dead letters. A maximum of deliveries can end the messages that have failed before.
+    fn is_harmed_by(&self, view: &View<'_>, options: &OfType) -> Outcome<bool> {
+        let OfType::Queue(options) = options else { return Ok(false) };
+        let header = Header::read(view)?;
+        let has_failures = header.outcomes.is_some_and(|it| it.failed > 0 || it.timed_out > 0);
+        Ok((options.dead_max_age_ms() > 0 && header.dead > 0)
+            || (options.max_deliveries > 0 && has_failures && header.messages() > header.dead))
     }
 
     /// A pause returns unless the queue keeps other messages. An undo never ends one.
@@ -80,7 +90,10 @@ impl Keys for Queue {
         let now = context.now();
         let can_expire = step.record != Record::Dead && copy.visibility_ms == 0;
         if can_expire && ttl_ms(context, copy.deadline_ms.map(LogTime)).is_none() {
-            return Ok(Taken::Skipped);
+            return Ok(Taken::Expired);
+        }
+        if step.exceeds_length(context, |view| Ok(Header::read(view)?.messages()), 1)? {
+            return Ok(Taken::NoRoom);
         }
         let value = copy.value(&context.view().within(step.staged.contents))?;
         copy.remove_payload(&mut context.within(step.staged.contents))?;
@@ -110,5 +123,28 @@ impl Keys for Queue {
             )?;
         }
         transition.finish().map(|_| Taken::Restored)
+    }
+}
+
+impl Times for Queue {
+    fn translate(&self, copy: &mut Translation) -> Outcome<()> {
+        copy.header::<Header>()?;
+        for record in [Record::Holder, Record::Item, RETRYING, POSTPONED, Record::Dead] {
+            copy.content::<Stored>(record)?;
+        }
+        copy.content::<ids::Entry>(ID)
+    }
+}
+
+impl Translate for Header {
+    fn translate(&mut self, shift: Shift) {
+        self.controls.translate(shift);
+    }
+}
+
+impl Translate for Stored {
+    fn translate(&mut self, shift: Shift) {
+        self.timer.translate(shift);
+        self.deadline_ms.translate(shift);
     }
 }

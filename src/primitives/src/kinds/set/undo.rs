@@ -7,6 +7,7 @@ use super::Set;
 use crate::engine::context::{Context, Outcome, View};
 use crate::features::undo::collections::text;
 use crate::features::undo::merge::{AT_ONCE, Index, Keys, Step, Taken, ttl_ms};
+use crate::features::undo::times::{Times, Translation};
 use crate::records::item::Item;
 use crate::records::{count, purge};
 
@@ -31,7 +32,7 @@ impl Keys for Set {
     fn take(&self, context: &mut Context<'_>, step: &Step<'_>) -> Outcome<Taken> {
         let copy = Item::read(&context.view().within(step.staged.own), step.key)?;
         let Some(ttl_ms) = copy.and_then(|item| ttl_ms(context, item.deadline)) else {
-            return Ok(Taken::Skipped);
+            return Ok(Taken::Expired);
         };
         let found = purge::read(&context.view(), step.key)?;
         purge::replace(context, step.key)?;
@@ -41,5 +42,11 @@ impl Keys for Set {
             super::emit(context, text(step.key)?.to_owned(), EventKind::Added(Added {}));
         }
         Ok(Taken::Restored)
+    }
+}
+
+impl Times for Set {
+    fn translate(&self, copy: &mut Translation) -> Outcome<()> {
+        copy.item()
     }
 }

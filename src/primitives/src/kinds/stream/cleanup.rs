@@ -24,9 +24,9 @@ const AT_ONCE: usize = 200;
 
 /// Where to find a pending message. The tags are persisted: they and their meaning never change.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Delivered {
+pub(super) struct Delivered {
     #[prost(uint64, tag = "1")]
-    deadline_ms: u64,
+    pub(super) deadline_ms: u64,
     #[prost(string, tag = "2")]
     consumer: String,
 }

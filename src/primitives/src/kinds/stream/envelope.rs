@@ -13,6 +13,7 @@ use super::record::{self, Stored};
 use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::metered;
 use crate::engine::references::Payloads;
+use crate::features::undo::times::Shift;
 use crate::records::keys::{self, Record};
 
 /// The store does not [count](synod_storage::state::pair_bytes) a suffix after this byte. No protobuf message starts with it.
@@ -64,6 +65,17 @@ pub(super) fn subkey(contents: &View<'_>, sequence: u64, message: &Message) -> V
             .encode_raw(&mut subkey);
     }
     subkey
+}
+
+/// Translates the log time in the subkey of a message, if it has an envelope.
+pub(super) fn translate(subkey: &mut Vec<u8>, Shift(shift_ms): Shift) -> Outcome<()> {
+    let start = size_of::<u64>() + usize::from(subkey.get(size_of::<u64>()) == Some(&UNCOUNTED));
+    let Some(suffix) = subkey.get(start..).filter(|suffix| !suffix.is_empty()) else { return Ok(()) };
+    let mut suffix = Suffix::decode(suffix).map_err(|_| unreadable())?;
+    suffix.log_offset_ms = suffix.log_offset_ms.saturating_add(shift_ms);
+    subkey.truncate(start);
+    suffix.encode_raw(subkey);
+    Ok(())
 }
 
 /// The sequence number in the subkey of a message.

@@ -36,6 +36,7 @@ mod recovery;
 mod redrive;
 mod subject;
 mod suspects;
+mod times;
 mod transition;
 mod undo;
 
@@ -90,6 +91,33 @@ fn filters(filter: &str) -> Outcome<Vec<String>> {
 
 fn emit(context: &mut Context<'_>, key: &str, event: EventKind) {
     context.emit(key.to_owned(), event::Event::Stream(Event { event: Some(event) }));
+}
+
+/// Removes all records of the stream. Returns whether it was used.
+fn discard(context: &mut Context<'_>) -> Outcome<bool> {
+    context.delete(Record::Item, b"")?;
+    let mut transition = Transition::start(context)?;
+    if !transition.header.is_used() {
+        return Ok(false);
+    }
+    while let Some((place, waiter)) = waiting::next(&transition.context.view(), b"")? {
+        transition.give_up(&place, &waiter)?;
+    }
+    let consumers = transition.view().scan(Record::Consumer).collect::<Result<Vec<_>, _>>()?;
+    for (_, stored) in consumers {
+        transition.cancel_timers(&decode::<Consumer>(stored, "consumer")?)?;
+    }
+    let header = transition.header;
+    transition.reset_timer(header.removal, None, limits::REMOVAL)?;
+    transition.reset_timer(header.forgetting, None, duplicates::FORGETTING)?;
+    transition.reset_timer(header.cleanup, None, cleanup::CLEANUP)?;
+    context.discard_contents(header.contents)?;
+    if header.log != 0 {
+        context.discard_contents(header.log)?;
+    }
+    context.discard_payloads(header.log())?;
+    context.delete(Record::Header, b"")?;
+    Ok(true)
 }
 
 /// The state machine.
@@ -181,29 +209,9 @@ impl StateMachine for Stream {
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
-        context.delete(Record::Item, b"")?;
-        let mut transition = Transition::start(context)?;
-        if !transition.header.is_used() {
-            return Ok(());
+        if discard(context)? {
+            emit(context, "", EventKind::Deleted(Deleted {}));
         }
-        while let Some((place, waiter)) = waiting::next(&transition.context.view(), b"")? {
-            transition.give_up(&place, &waiter)?;
-        }
-        let consumers = transition.view().scan(Record::Consumer).collect::<Result<Vec<_>, _>>()?;
-        for (_, stored) in consumers {
-            transition.cancel_timers(&decode::<Consumer>(stored, "consumer")?)?;
-        }
-        let header = transition.header;
-        transition.reset_timer(header.removal, None, limits::REMOVAL)?;
-        transition.reset_timer(header.forgetting, None, duplicates::FORGETTING)?;
-        transition.reset_timer(header.cleanup, None, cleanup::CLEANUP)?;
-        context.discard_contents(header.contents)?;
-        if header.log != 0 {
-            context.discard_contents(header.log)?;
-        }
-        context.discard_payloads(header.log())?;
-        context.delete(Record::Header, b"")?;
-        emit(context, "", EventKind::Deleted(Deleted {}));
         Ok(())
     }
 

@@ -13,6 +13,7 @@ use super::envelope;
 use crate::engine::context::{Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
 use crate::features::blame::{Blame, Trials};
+use crate::features::undo::times::{Shift, Translate};
 use crate::records::keys::{self, Record};
 
 /// What a message adds to the size of the stream, in addition to its subject, headers and payload.
@@ -235,6 +236,14 @@ impl Stored {
     pub(super) fn into_message(self, sequence: u64) -> (Message, LogTime) {
         let Self { subject, headers, payload, time_ms, log_time_ms } = self;
         (Message { subject, headers, payload, sequence, time_ms }, LogTime(log_time_ms.unwrap_or(time_ms)))
+    }
+}
+
+impl Translate for Stored {
+    fn translate(&mut self, shift: Shift) {
+        let mut published_ms = self.log_time_ms.unwrap_or(self.time_ms);
+        published_ms.translate(shift);
+        self.log_time_ms = Some(published_ms).filter(|it| *it != self.time_ms);
     }
 }
 

@@ -7,6 +7,7 @@
 //! Each node knows the number of elements, the last key and the first deadline of its children. A tree is ordered either by
 //! position or by key: its elements have either no keys, or ascending ones.
 
+mod runs;
 mod trim;
 
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use prost::Message as _;
 use synod_types::LogTime;
 
 use crate::engine::context::{Context, Failure, Outcome, View};
+use crate::features::undo::times::{Shift, Translate};
 use crate::records::keys::Record;
 use crate::records::page::Page;
 
@@ -62,7 +64,7 @@ struct Child {
 
 /// A leaf with elements, or an inner node with children.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Node {
+pub(crate) struct Node {
     #[prost(message, repeated, tag = "1")]
     elements: Vec<Element>,
     #[prost(message, repeated, tag = "2")]
@@ -98,6 +100,10 @@ enum Edit {
     /// Replaces the element at the place, or inserts one if there is none.
     Put(Element),
     Remove,
+    /// Inserts elements before the place.
+    InsertAll(Vec<Element>),
+    /// Removes all elements of the leaf with the place.
+    ClearLeaf,
 }
 
 impl Node {
@@ -176,6 +182,14 @@ impl Node {
             }
             (Edit::Remove, Ok(at)) => Some(self.elements.remove(at)),
             (Edit::Remove, Err(_)) => None,
+            (Edit::InsertAll(elements), Ok(at) | Err(at)) => {
+                self.elements.splice(at..at, elements);
+                None
+            }
+            (Edit::ClearLeaf, _) => {
+                self.elements.clear();
+                None
+            }
         }
     }
 
@@ -203,6 +217,19 @@ impl Node {
         let mut parts = self.split();
         parts.extend(Self { elements, children }.split());
         parts
+    }
+}
+
+impl Translate for Node {
+    fn translate(&mut self, shift: Shift) {
+        self.elements.iter_mut().for_each(|element| element.deadline_ms.translate(shift));
+        self.children.iter_mut().for_each(|child| child.deadline_ms.translate(shift));
+    }
+}
+
+impl Translate for Tree {
+    fn translate(&mut self, shift: Shift) {
+        self.root.translate(shift);
     }
 }
 

@@ -20,6 +20,9 @@ const KEYS: [&str; 5] = ["a", "ab", "b", "c", "0"];
 /// The fields whose numbers come from the partition that wrote them.
 const RENEWED: [&str; 4] = [" version: ", " revision: ", " content: ", " dead_letter_id: "];
 
+/// Times before and after this shift have encodings of the same length, so trees have the same nodes.
+const SHIFT_MS: i64 = 500_000;
+
 fn cases() -> impl Iterator<Item = (PrimitiveKind, u64)> {
     let kinds = PrimitiveKind::ALL.into_iter().filter(|kind| can_undo(*kind));
     kinds.flat_map(|kind| (0..by_effort(8, 200)).map(move |seed| (kind, seed)))
@@ -34,8 +37,12 @@ fn use_randomly(machine: &mut Machine, kind: PrimitiveKind, random: &mut SeededR
             0 => {
                 let mut options = samples.options(kind, &mut |bound| random.below(bound));
                 // No leader evicts here what is too large for the cache, and an undo leaves it out.
-                if let Some(OfType::Hash(hash::v1::Options { eviction: Some(eviction), .. })) = &mut options {
-                    eviction.max_bytes = 0;
+                if let Some(
+                    OfType::Hash(hash::v1::Options { eviction: Some(eviction), .. })
+                    | OfType::Map(map::v1::Options { eviction: Some(eviction), .. }),
+                ) = &mut options
+                {
+                    (eviction.max_entries, eviction.max_bytes) = (0, 0);
                 }
                 // At level 4, a replica rejects these options before the queue could check them.
                 if let Some(OfType::Queue(queue)) = &mut options
@@ -189,9 +196,21 @@ fn options(machine: &Machine, kind: PrimitiveKind) -> Option<Options> {
 
 /// A machine after random commands, without waiting requests.
 fn used(kind: PrimitiveKind, seed: u64) -> (Machine, SeededRandom) {
+    used_on(Machine::new(), kind, seed)
+}
+
+/// An empty machine with the same wall time as another one, and a log time that is further ahead.
+fn ahead_of(other: &Machine) -> Machine {
     let mut machine = Machine::new();
+    machine.now = other.now.plus_ms(SHIFT_MS.unsigned_abs());
+    machine.wall_offset_ms = Some(-SHIFT_MS);
+    machine
+}
+
+fn used_on(mut machine: Machine, kind: PrimitiveKind, seed: u64) -> (Machine, SeededRandom) {
     let mut random = SeededRandom::new(seed);
-    machine.level = FeatureLevel(if seed % 4 == 3 { 4 } else { 5 });
+    machine.level =
+        [FeatureLevel(5), FeatureLevel::LATEST, FeatureLevel(5), FeatureLevel(4)][seed as usize % 4];
     use_randomly(&mut machine, kind, &mut random, 60);
     machine.level = FeatureLevel::LATEST;
     for session in [1, 2] {
@@ -250,16 +269,34 @@ fn assert_nothing_stays(mut machine: Machine, case: &str) {
 }
 
 #[test]
+fn records_of_every_type_translate_into_those_of_another_clock() {
+    for (kind, seed) in cases() {
+        let (original, _) = used(kind, seed);
+        let (other, _) = used_on(ahead_of(&Machine::new()), kind, seed);
+        for (from, to, shift_ms) in [(&original, &other, SHIFT_MS), (&other, &original, -SHIFT_MS)] {
+            let translated = Backup::shifted(from, kind, shift_ms).map(|it| it.records).unwrap_or_default();
+            let expected = Backup::of(to, kind).map(|it| it.records).unwrap_or_default();
+            assert_eq!(translated.len(), expected.len(), "{kind} {seed}");
+            for (translated, expected) in translated.into_iter().zip(expected) {
+                assert_eq!(translated, expected, "{kind} {seed}");
+            }
+        }
+    }
+}
+
+#[test]
 fn deleted_primitive_of_every_type_reads_as_before_and_expires_as_before() {
     for (kind, seed) in cases() {
         let (mut original, _) = used(kind, seed);
-        let Some(backup) = Backup::of(&original, kind) else { continue };
+        let is_other_group = seed % 2 == 0;
+        let Some(backup) = Backup::shifted(&original, kind, if is_other_group { SHIFT_MS } else { 0 }) else {
+            continue;
+        };
         let mut machine = original.copy();
         delete(&mut machine, backup.primitive);
         // A partition that is behind the backup has smaller indexes.
-        if seed % 2 == 0 {
-            machine = Machine::new();
-            machine.now = original.now;
+        if is_other_group {
+            machine = ahead_of(&original);
         }
         machine.take_changes();
         let response = backup.undo(&mut machine, false).unwrap();
@@ -329,7 +366,7 @@ fn commands_snapshots_and_ended_sessions_during_an_undo_leave_a_usable_primitive
             use_randomly(&mut machine, kind, &mut random, 10);
             let id = backup.stage(&mut machine, random.one_in(2)).unwrap().id;
             use_randomly(&mut machine, kind, &mut random, 3);
-            backup.step(&mut machine, id, Step::Commit(Commit {})).ok();
+            backup.step(&mut machine, id, Step::Commit(Commit::default())).ok();
             for _ in 0..random.below(20) {
                 machine.fire_timer(machine.now);
                 let index = machine.index.get();

@@ -1,6 +1,7 @@
 //! Tests of undo, with a copy of a machine as the backup.
 
 mod all_types;
+mod current_data;
 mod rules;
 
 use prost::Message as _;
@@ -9,7 +10,8 @@ use synod_proto::primitive::v1::undo::{Add, Begin, Commit, Finish, Record, Step}
 use synod_proto::primitive::v1::{Command, Create, Delete, Undo, UndoResponse};
 use synod_types::{Error, PrimitiveId, PrimitiveKind, SessionId};
 
-use super::extract::Settled;
+use super::extract::{Portion, Settled};
+use super::tokens::token_record;
 use crate::testing::{Machine, described};
 
 const SESSION: SessionId = SessionId(77);
@@ -27,17 +29,24 @@ struct Backup {
 
 impl Backup {
     fn of(machine: &Machine, kind: PrimitiveKind) -> Option<Self> {
+        Self::shifted(machine, kind, 0)
+    }
+
+    /// The backup for a partition whose log time is further ahead.
+    fn shifted(machine: &Machine, kind: PrimitiveKind, shift_ms: i64) -> Option<Self> {
+        let portion = Portion { shift_ms, ..Portion::ALL };
         let state = Settled::new(Box::new(machine.store.clone()), machine.environment(), &[]).unwrap();
         let (primitive, create) = described(kind, "p");
         let found =
             state.primitives().unwrap().into_iter().find(|(_, it)| it.primitive == primitive.get())?;
-        let (begin, length) = state.measure(&found, &|_| true).unwrap();
+        let (begin, length) = state.measure(&found, portion).unwrap();
         let mut records = Vec::new();
         let mut keep = |record| {
             records.push(record);
             Ok(())
         };
-        state.records(&found, &|_| true, &mut keep).unwrap();
+        state.records(&found, portion, &mut keep).unwrap();
+        records.extend(state.tokens(&found.1).unwrap().into_iter().map(token_record));
         let create = Create { options: found.1.options, ..create };
         Some(Self { primitive, create, begin, length, records, index: state.index().get() })
     }
@@ -65,14 +74,15 @@ impl Backup {
     /// Stages and commits. Returns the ID, and fires no timer.
     fn commit(&self, machine: &mut Machine, replace: bool) -> u64 {
         let id = self.stage(machine, replace).unwrap().id;
-        self.step(machine, id, Step::Commit(Commit {})).unwrap();
+        self.step(machine, id, Step::Commit(Commit::default())).unwrap();
         id
     }
 
     fn undo(&self, machine: &mut Machine, replace: bool) -> Result<UndoResponse, Error> {
         let begun = self.stage(machine, replace)?;
         let id = begun.id;
-        let response = if begun.is_kept { begun } else { self.step(machine, id, Step::Commit(Commit {}))? };
+        let response =
+            if begun.is_kept { begun } else { self.step(machine, id, Step::Commit(Commit::default()))? };
         machine.advance_ms(0);
         if response.is_kept || response.has_ended {
             return Ok(response);

@@ -73,7 +73,7 @@ fn replace_raises_versions_and_emits_an_event_for_each_key() {
     let id = backup.stage(&mut machine, true).unwrap().id;
     let latest = put(&mut machine, "changed", "newer", None);
     machine.take_changes();
-    backup.step(&mut machine, id, Step::Commit(Commit {})).unwrap();
+    backup.step(&mut machine, id, Step::Commit(Commit::default())).unwrap();
     machine.advance_ms(0);
     assert_eq!(values(&mut machine, KEYS), ["", "old", "", "old"]);
     assert!(get(&mut machine, "changed").unwrap().1 > latest);
@@ -255,9 +255,32 @@ fn keyspace_gets_higher_revisions_and_keeps_the_keys_of_its_leases() {
     );
     assert!(found[0].mod_revision > latest);
 
+    let mut other = Machine::new();
+    other.create_on_first_use(kind, "p");
+    put(&mut other, "more", "new", 0);
+    assert_eq!(backup.undo(&mut other, false).map(|it| (it.restored, it.leased)), Ok((1, 1)));
+
     delete(&mut machine, keyspace);
     backup.undo(&mut machine, false).unwrap();
     assert!(put(&mut machine, "data", "next", 0) > found[0].mod_revision + 1);
+}
+
+#[test]
+fn keyspace_returns_into_one_whose_revisions_start_at_the_clock() {
+    use keyspace::v1::{ImportRequest, ImportResponse, TransactResponse, import_request};
+    let kind = PrimitiveKind::Keyspace;
+    let (_, backup) = filled(kind, 3);
+    let mut machine = Machine::new();
+    machine.create(kind, "p");
+    let skip = ImportRequest {
+        step: Some(import_request::Step::SkipRevisions(Default::default())),
+        ..Default::default()
+    };
+    let start: ImportResponse = machine.apply(backup.primitive, Operation::KeyspaceImport(skip)).unwrap();
+    backup.undo(&mut machine, false).unwrap();
+    assert_eq!(Backup::of(&machine, kind).unwrap().length, Some(3));
+    let next: TransactResponse = machine.apply(backup.primitive, typical::commands(kind, 3).0).unwrap();
+    assert!(next.revision > start.revision);
 }
 
 #[test]
@@ -299,7 +322,10 @@ fn begin_rejects_too_little_space_another_type_a_later_level_and_locks() {
     assert!(error.message().contains("stores no data"), "{error}");
     let raised = backup.step(&mut machine, 0, Step::RaiseIndex(Raise { index: u64::MAX }));
     assert_eq!(raised.unwrap_err().code(), ErrorCode::Invalid);
-    assert_eq!(backup.step(&mut machine, 1, Step::Commit(Commit {})).unwrap_err().code(), ErrorCode::Expired);
+    assert_eq!(
+        backup.step(&mut machine, 1, Step::Commit(Commit::default())).unwrap_err().code(),
+        ErrorCode::Expired
+    );
 }
 
 #[test]
