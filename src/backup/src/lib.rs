@@ -63,7 +63,7 @@ pub mod internal {
     pub use crate::read::branches::without_branch;
     pub use crate::read::{Listed, check_new_group, discard, list, plan_if_exists, source_warning, verify};
     pub use crate::write::{follow_volume, status_at};
-    pub use synod_primitives::internal::can_undo;
+    pub use synod_primitives::internal::{can_undo, token_record};
 
-    pub use crate::read::undo::{Part, Selection, Share, extract};
+    pub use crate::read::undo::{Part, Selection, Share, backup_ids, extract};
 }

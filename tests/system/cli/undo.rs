@@ -61,7 +61,7 @@ async fn every_type_with_data_returns_alone_under_a_new_name_and_with_its_applic
             assert!(printed.split_whitespace().any(|word| word == expected), "{name}-{kind}: {printed}");
         }
     }
-    assert_eq!(ok(&synod, "synod backup undo --all -a other --to-application third --from all.synod >&2; synod map get other key -a third").await, "1\n");
+    assert_eq!(ok(&synod, "synod -a other backup undo --all --to-application third --from all.synod >&2; synod map get other key -a third").await, "1\n");
 }
 
 #[tokio::test]
@@ -80,7 +80,8 @@ async fn map_returns_from_a_time_of_a_store_with_ttls_and_options_and_is_overwri
     fails(&synod, &format!("synod backup undo map m {from}"), 3, "use an earlier --time").await;
     ok(&synod, "synod map put m bob new; synod map put m carol new").await;
 
-    let map = format!("map m {from} --time {time}");
+    // The group knows its store and its ID.
+    let map = format!("map m --time {time}");
     let read = "for key in alice bob carol; do synod map get m $key || echo -; done";
     assert_eq!(
         undo(&synod, &format!("{map} --replace --dry-run")).await,
@@ -106,7 +107,7 @@ async fn bad_input_fails_before_any_change() {
     let data = "synod counter set c 1; synod set add s a; for key in $(seq 9); do head -c 1000000 /dev/zero | synod map put large $key -; done";
     ok(&synod, &format!("{keys}; {data}; synod backup create --file b.synod --keys key")).await;
     ok(&synod, "synod counter set c 2; synod primitive delete set s").await;
-    for (name, spec) in [("small", "limits: {stateBytes: 16Mi}"), ("old", "featureLevel: 4")] {
+    for (name, spec) in [("small", "limits: {stateBytes: 16Mi}"), ("old", "featureLevel: 5")] {
         let group = format!(
             "{{apiVersion: synod.dev/v1alpha1, kind: PartitionGroup, metadata: {{name: {name}}}, spec: {{partitions: 1, replicas: 1, {spec}}}}}"
         );
@@ -127,13 +128,15 @@ async fn bad_input_fails_before_any_change() {
         ("set s --keys other", 7, "key"),
         ("set s --as c --keys key", 7, "used by an existing counter"),
         ("counter c --keys key", 4, "use --replace"),
-        ("set s --keys key -g old", 1, "requires feature level 5"),
+        ("set s --keys key -g old", 1, "requires feature level 6"),
         ("--all --keys key -g small", 5, "spec.limits.stateBytes"),
         ("--all --keys key -g small --dry-run", 5, "spec.limits.stateBytes"),
     ] {
         let group = if arguments.contains("-g ") { "" } else { "-g sample" };
         fails(&synod, &format!("synod backup undo {arguments} {group} --from b.synod"), code, cause).await;
     }
+    fails(&synod, "synod backup undo set s -g sample", 3, "name the backup with --from").await;
+    fails(&synod, "synod backup -a other list -g sample", 2, "only with `backup undo`").await;
     assert_eq!(ok(&synod, list).await, before);
 }
 
@@ -161,4 +164,45 @@ async fn keys_return_into_a_multiple_of_the_partitions() {
         "or a multiple",
     )
     .await;
+}
+
+#[tokio::test]
+async fn cache_keeps_its_entries_and_the_report_names_what_is_left_out() {
+    let synod = Synod::start(1, 1).await;
+    let earlier = "synod map configure m --max-entries 3; synod map put m a old; synod map put m b old";
+    ok(&synod, &format!("{earlier}; synod backup create --file b.synod")).await;
+    ok(&synod, "synod map clear m; synod map put m c new; synod map put m d new").await;
+    let output = run(&synod, "synod backup undo map m --from b.synod").await;
+    assert!(output.code == 4 && output.out.trim_end().ends_with("1 without room"), "{output:?}");
+    assert_eq!(ok(&synod, "for key in a c d; do synod map get m $key; done").await, "old\nnew\nnew\n");
+
+    ok(&synod, "synod primitive delete map m; for key in c d e f; do synod map put m $key new; done").await;
+    for flag in ["--dry-run", ""] {
+        let report = ok(&synod, &format!("synod backup undo map m --from b.synod -o json {flag}")).await;
+        let report: Value = serde_json::from_str(&report).unwrap();
+        let expected = json!({"expired": 0, "no_room": 0, "leased": 0, "options": true});
+        assert_eq!(report["primitives"][0]["left_out"], expected, "{flag}");
+    }
+    assert_eq!(ok(&synod, "synod map len m").await, "6\n");
+}
+
+#[tokio::test]
+async fn tokens_of_a_younger_group_outdate_no_holder_but_still_reject_earlier_ones() {
+    let older = Synod::start(2, 1).await;
+    let younger = Synod::start(2, 1).await;
+    let write = r#"synod value set v new --if-fence "deploy:$SYNOD_FENCE""#;
+    ok(&younger, &format!("synod lock run deploy -- sh -c '{write}'; synod backup create --file b.synod"))
+        .await;
+    let earlier = ok(&older, "synod lock run deploy -- sh -c 'echo $SYNOD_FENCE'").await;
+    let undo = format!("synod backup undo value v --from {}/b.synod", younger.dir.path().display());
+    let stale = format!("synod value set v stale --if-fence deploy:{}", earlier.trim());
+    let output = run(
+        &older,
+        &format!("synod lock run deploy -- sh -ec '{undo}; {stale} || true; synod value get v; {write}'"),
+    )
+    .await;
+    assert!(
+        output.code == 0 && output.err.contains("outdated") && output.out.contains("new\n"),
+        "{output:?}"
+    );
 }

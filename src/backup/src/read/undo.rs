@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use prost::Message as _;
-use synod_primitives::internal::Settled;
+use synod_primitives::internal::{Portion, Settled, epoch};
 use synod_primitives::{Stage, open_transactions};
 use synod_proto::admin::v1::RestorePlan;
 use synod_proto::map::v1::Transaction;
-use synod_proto::primitive::v1::{Description, undo};
+use synod_proto::primitive::v1::undo_response::Clock;
+use synod_proto::primitive::v1::{Description, FenceGuard, undo};
 use synod_replica::machine::Machine;
-use synod_types::{Error, ErrorCode, PartitionId, PrimitiveKind, Result, SlotTable};
+use synod_types::{Error, ErrorCode, LogTime, PartitionId, PrimitiveKind, Result, SlotTable};
 
 use super::progress::{OnProgress, Progress};
 use super::{Repository, Scratch};
@@ -29,6 +30,8 @@ pub struct Selection {
     pub new_name: Option<String>,
     /// The partitions of the running group.
     pub slots: SlotTable,
+    /// The clock of each of them.
+    pub clocks: Vec<Clock>,
     /// The size of the records in one part, unless it has only one. `None` to read no records.
     pub part_bytes: Option<usize>,
 }
@@ -46,6 +49,8 @@ pub struct Share {
     pub begin: undo::Begin,
     /// The number of keys, values or messages, if the type has any.
     pub length: Option<u64>,
+    /// The fencing tokens, which the records lack.
+    pub tokens: Vec<FenceGuard>,
 }
 
 /// A part of the result of [`extract`].
@@ -55,6 +60,23 @@ pub enum Part {
     Share(Box<Share>),
     /// Records of the last share.
     Records(Vec<undo::Record>),
+}
+
+/// A partition of the backup.
+struct Origin<'a> {
+    state: Settled<'a>,
+    /// What would be left of the selected primitives by now.
+    aged: Settled<'a>,
+    /// Wall time minus its log time.
+    wall_offset_ms: i64,
+}
+
+/// The IDs of the backups in a store.
+///
+/// # Errors
+/// If the store fails.
+pub fn backup_ids(repository: &Repository) -> Result<Vec<String>> {
+    repository.ids()
 }
 
 /// Replays the partitions that have the selected primitives, one after the other, and passes on their records. Large values go
@@ -100,9 +122,14 @@ pub fn extract(
         let state = Settled::new(fork, machine.query_environment(), &others)?;
         decisions.insert(partition, committed(&machine)?);
         highest = highest.max(state.index().get());
-        for primitive in state.primitives()?.iter().filter(|primitive| selection.has(primitive)) {
+        let selected = Vec::from_iter(state.primitives()?.into_iter().filter(|it| selection.has(it)));
+        let wall_offset_ms = selection.wall_offset_ms(&machine, partition)?;
+        let wall_ms = selection.clocks.iter().map(|clock| clock.wall_ms).max().unwrap_or(0);
+        let aged = state.at(LogTime(wall_ms.saturating_sub_signed(wall_offset_ms)), &selected)?;
+        let origin = Origin { state, aged, wall_offset_ms };
+        for primitive in &selected {
             for target in selection.targets(primitive, &slots, partition)? {
-                selection.pass_on(&state, primitive, target, sink)?;
+                selection.pass_on(&origin, primitive, target, sink)?;
             }
         }
     }
@@ -119,6 +146,14 @@ impl Selection {
     fn has(&self, (kind, description): &(PrimitiveKind, Description)) -> bool {
         description.application == self.application
             && self.primitive.as_ref().is_none_or(|(only, name)| only == kind && *name == description.name)
+    }
+
+    /// Wall time minus the log time of a partition of the backup. If that partition still runs, it knows better: its clocks might
+    /// have been set since the backup.
+    fn wall_offset_ms(&self, machine: &Machine, partition: u32) -> Result<i64> {
+        let epoch = epoch(machine.store())?;
+        let running = self.clocks.get(partition as usize).filter(|clock| epoch != 0 && clock.epoch == epoch);
+        Ok(running.map(|clock| clock.wall_offset_ms).or(machine.applied().wall_offset_ms).unwrap_or(0))
     }
 
     /// The partitions that get something of what one partition of the backup has.
@@ -148,20 +183,26 @@ impl Selection {
 
     fn pass_on(
         &self,
-        state: &Settled<'_>,
+        Origin { state, aged, wall_offset_ms }: &Origin<'_>,
         primitive: &(PrimitiveKind, Description),
         partition: PartitionId,
         sink: &mut dyn FnMut(Part) -> Result<()>,
     ) -> Result<()> {
         let is_wanted = |key: &[u8]| self.slots.partition_of(key) == partition;
-        let (begin, length) = state.measure(primitive, &is_wanted)?;
+        let clock = self.clocks.get(partition.get() as usize);
+        let clock = clock.ok_or_else(|| Error::new(ErrorCode::Internal, "a partition has no clock"))?;
+        let portion =
+            Portion { is_wanted: &is_wanted, shift_ms: wall_offset_ms.saturating_sub(clock.wall_offset_ms) };
+        let (mut begin, length) = state.measure(primitive, portion)?;
+        begin.expired = state.count(primitive, portion)?.saturating_sub(aged.count(primitive, portion)?);
+        let tokens = state.tokens(&primitive.1)?;
         let (kind, mut description) = primitive.clone();
         description.name = self.new_name.clone().unwrap_or(description.name);
-        sink(Part::Share(Box::new(Share { partition, kind, description, begin, length })))?;
+        sink(Part::Share(Box::new(Share { partition, kind, description, begin, length, tokens })))?;
         let Some(part_bytes) = self.part_bytes else { return Ok(()) };
         let mut records = Vec::new();
         let mut bytes = 0;
-        state.records(primitive, &is_wanted, &mut |record| {
+        state.records(primitive, portion, &mut |record| {
             if !records.is_empty()
                 && (records.len() == RECORDS_MAX || bytes + record.encoded_len() > part_bytes)
             {

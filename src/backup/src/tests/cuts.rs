@@ -199,6 +199,7 @@ fn undo_reads_exactly_the_transactions_that_committed() {
         primitive: None,
         new_name: None,
         slots,
+        clocks: vec![Default::default(); PARTITIONS as usize],
         part_bytes: Some(1),
     };
     while let Some(client) = random.pick(&(0..6).filter(|it| !clients[*it].is_done()).collect::<Vec<_>>()) {

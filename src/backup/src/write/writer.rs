@@ -590,6 +590,8 @@ impl Writer {
             fork: fork.clone().or_else(|| lookout.as_ref()?.fork.clone()).unwrap_or_default(),
             later_writes: later_writes.map(|it| it.describe(needed_epoch.is_some())).unwrap_or_default(),
             behind_ms: 0,
+            url: self.settings.location.url.clone(),
+            id: self.settings.id.clone(),
         };
         let mut shared = lock(&self.shared.status);
         let is_news = std::mem::replace(&mut shared.needed_epoch, needed_epoch) != needed_epoch;

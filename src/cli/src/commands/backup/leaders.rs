@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use synod_client::admin::{Admin, ReplicaName};
+use synod_client::admin::{Admin, ReplicaName, Role};
 use synod_client::controller::{Controller, Group};
 use synod_client::resolver::Grant;
 use synod_client::{ErrorCode, PartitionId, Trust};
+use synod_proto::admin::v1::BackupStatus;
 use tokio::time::{Instant, sleep};
 
 use crate::exit::{Exit, Failure};
@@ -49,6 +50,25 @@ impl<'a> Leaders<'a> {
         let grant =
             async |controller: &Controller, _: &str| controller.grant(namespace, name, Vec::new()).await;
         if *requires_grant { self.target.query(grant).await } else { Ok(None) }
+    }
+
+    /// Returns the status of the continuous backup of each partition.
+    pub(crate) async fn backups(&self) -> Result<Vec<BackupStatus>, Failure> {
+        let statuses = self.call(async |admin, name| {
+            let status = tokio::time::timeout(self.target.timeout(), admin.status()).await;
+            let status = status
+                .map_err(|_| synod_types::Error::new(ErrorCode::Timeout, "the leader does not respond"))??;
+            let mut replicas = status.replicas.into_iter().filter(|it| it.role() == Role::Leader);
+            let leader = replicas.find(|it| it.group == name.group && it.partition == name.partition.get());
+            Ok(leader
+                .ok_or_else(|| synod_types::Error::new(ErrorCode::NotLeader, "the leader has changed"))?
+                .backup)
+        });
+        let Some(statuses) = statuses.await?.into_iter().collect::<Option<Vec<_>>>() else {
+            let message = format!("group {} has no continuous backup", self.name);
+            return Err(Failure::not_found(message).hint("set spec.backup, or name a store with --from"));
+        };
+        Ok(statuses)
     }
 
     /// Returns the results in the order of the partitions.

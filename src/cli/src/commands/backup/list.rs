@@ -4,8 +4,6 @@ use indicatif::HumanBytes;
 use serde::Serialize;
 use synod_backup::internal::{Listed, list};
 use synod_backup::{BackupWindow, Repository, common_windows, format_time};
-use synod_client::ErrorCode;
-use synod_client::admin::Role;
 
 use super::blocking;
 use super::leaders::Leaders;
@@ -136,20 +134,7 @@ impl Arguments {
 
 async fn of_group(target: &Target) -> Result<Backup, Failure> {
     let leaders = Leaders::of(target).await?;
-    let statuses = leaders.call(async |admin, name| {
-        let status = tokio::time::timeout(target.timeout(), admin.status()).await;
-        let status = status
-            .map_err(|_| synod_types::Error::new(ErrorCode::Timeout, "the leader does not respond"))??;
-        let mut replicas = status.replicas.into_iter().filter(|it| it.role() == Role::Leader);
-        let leader = replicas.find(|it| it.group == name.group && it.partition == name.partition.get());
-        Ok(leader
-            .ok_or_else(|| synod_types::Error::new(ErrorCode::NotLeader, "the leader has changed"))?
-            .backup)
-    });
-    let Some(statuses) = statuses.await?.into_iter().collect::<Option<Vec<_>>>() else {
-        let message = format!("group {} has no continuous backup", leaders.name);
-        return Err(Failure::not_found(message).hint("set spec.backup, or list a store with --from"));
-    };
+    let statuses = leaders.backups().await?;
     let verified = statuses.iter().max_by_key(|it| it.verified_ms).cloned().unwrap_or_default();
     let mut problems = statuses.iter().enumerate().filter(|(_, it)| !it.problem.is_empty());
     Ok(Backup {

@@ -29,6 +29,9 @@ pub(crate) struct Arguments {
     target: Target,
     #[command(flatten)]
     printing: Printing,
+    // The same option of `undo` gets this value. It is not global, because the other verbs are about all applications.
+    #[arg(long, short, hide = true, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    application: Option<String>,
     #[command(subcommand)]
     verb: Verb,
 }
@@ -55,15 +58,21 @@ enum Verb {
     Discard(discard::Arguments),
     /// Bring a primitive or an application from a backup back into the running group.
     ///
-    /// This keeps TTLs, options, job records and consumers. It adds the keys and messages that are missing, and overwrites
-    /// nothing without --replace. A counter, value, list, stream or sketch that has data stays as it is: exit code 4. An
-    /// interrupted command can be repeated. It requires feature level 5, and the permission to delete the data of all applications.
+    /// This keeps TTLs, options, job records and consumers. It adds the keys and messages that are missing, overwrites
+    /// nothing without --replace, and reports what it leaves out. The exit code is 4 if a primitive has no room for the data, or
+    /// if a counter, value, list, stream or sketch has data and stays as it is. An interrupted command can be repeated. It
+    /// requires feature level 6, and the permission to delete the data of all applications.
     Undo(undo::Arguments),
 }
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, printing, verb } = self;
+        let Self { target, printing, application, verb } = self;
+        if application.is_some() && !matches!(verb, Verb::Undo(_)) {
+            return Err(Failure::usage(
+                "a backup has all applications: use --application only with `backup undo`",
+            ));
+        }
         match verb {
             Verb::Create(arguments) => arguments.run(&target, printing).await,
             Verb::List(arguments) => arguments.run(&target, printing).await,

@@ -174,7 +174,7 @@ impl Arguments {
 
     /// The field `source` of the manifest.
     fn store(&self) -> Result<Value, Failure> {
-        let from = self.source.from.as_str();
+        let from = self.source.from.as_deref().unwrap_or_default();
         if from.starts_with("file://") || !from.contains("://") {
             return self.directory(Path::new(from.strip_prefix("file://").unwrap_or(from)));
         }

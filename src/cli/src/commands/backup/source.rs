@@ -39,8 +39,9 @@ impl Secrets {
 #[derive(Clone, Debug, clap::Args)]
 #[group(skip)]
 pub(super) struct Source {
-    #[arg(long, value_name = "URL", env = "SYNOD_BACKUP_URL", hide_env_values = true, help = FROM)]
-    pub(super) from: String,
+    // Only an undo has a default.
+    #[arg(long, required = true, value_name = "URL", env = "SYNOD_BACKUP_URL", hide_env_values = true, help = FROM)]
+    pub(super) from: Option<String>,
 
     #[command(flatten)]
     pub(super) secrets: Secrets,
@@ -61,7 +62,7 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn location(&self) -> Location {
-        let mut location = self.secrets.location(&self.from);
+        let mut location = self.secrets.location(self.from.as_deref().unwrap_or_default());
         location.requires_encryption = self.require_encryption.unwrap_or(self.secrets.keys.is_some());
         location
     }

@@ -1,18 +1,20 @@
 //! `synod backup undo`.
 
 mod report;
+mod tokens;
 mod transfer;
 
 use std::path::PathBuf;
 
-use synod_backup::internal::{Selection, can_undo, extract};
+use synod_backup::internal::{Selection, backup_ids, can_undo, extract};
 use synod_backup::{Repository, format_time};
 use synod_client::{Group, PrimitiveKind};
 use synod_types::{Application, Error, ErrorCode, PrimitiveName};
 
 use self::report::Report;
 use self::transfer::Transfer;
-use super::source::Source;
+use super::leaders::Leaders;
+use super::source::{FROM, Source};
 use super::{blocking, failure, progress_display, scratch_in};
 use crate::exit::Failure;
 use crate::output::Printing;
@@ -23,7 +25,12 @@ use crate::target::{Owner, Target};
 /// How many parts of the backup wait to be sent.
 const PARTS_AHEAD: usize = 4;
 
+const ID: &str = "ID of the backup, from `synod backup list`, or ID@NUMBER for a branch of one that has forked [default: the only \
+                  backup in the store, or that of the group]";
+
 #[derive(clap::Args)]
+#[command(mut_arg("from", |arg| arg.required(false).help(format!("{FROM} [default: the destination in spec.backup]"))))]
+#[command(mut_arg("id", |arg| arg.help(ID)))]
 pub(super) struct Arguments {
     /// Type of the primitive, for example map.
     #[arg(required_unless_present = "all", requires = "name")]
@@ -75,11 +82,33 @@ impl Arguments {
         }
         self.to_application.clone().map(Application::new).transpose().map_err(failure)?;
         let mut stop = Stop::new()?;
-        let undo = async |group| stop.or(self.undo(&group)).await;
+        let undo = async |group| stop.or(self.undo(target, &group)).await;
         target.with_group(&self.owner, None, undo).await?.print(printing, self.all)
     }
 
-    async fn undo(&self, group: &Group) -> Result<Report, Failure> {
+    /// Completes the options with the continuous backup of the group.
+    async fn source(&self, target: &Target) -> Result<Source, Failure> {
+        let own = async || {
+            let status = Leaders::of(target).await?.backups().await?.into_iter().next();
+            Ok::<_, Failure>(status.unwrap_or_default())
+        };
+        let mut source = self.source.clone();
+        if source.from.is_none() {
+            let status = own().await.map_err(|failure| failure.hint("name the backup with --from"))?;
+            source.from = Some(status.url);
+            source.id.get_or_insert(status.id);
+        } else if source.id.is_none() {
+            let location = source.location();
+            let ids = blocking(move || backup_ids(&Repository::open(&location)?)).await?;
+            if ids.len() > 1 {
+                // Without an ID, the error of the plan lists all of them.
+                source.id = own().await.ok().map(|status| status.id).filter(|id| ids.contains(id));
+            }
+        }
+        Ok(source)
+    }
+
+    async fn undo(&self, target: &Target, group: &Group) -> Result<Report, Failure> {
         let destination =
             group.with_application(self.to_application.as_deref().unwrap_or(group.application()))?;
         let mut transfer = Transfer::start(destination, self.replace, self.dry_run).await?;
@@ -88,11 +117,12 @@ impl Arguments {
             primitive: self.kind.zip(self.name.clone()),
             new_name: self.new_name.clone(),
             slots: group.topology().slots.clone(),
+            clocks: transfer.clocks(),
             part_bytes: transfer.part_bytes(),
         };
         let scratch = scratch_in(&self.scratch_dir.clone().unwrap_or_else(std::env::temp_dir))?;
         let path = scratch.path().to_owned();
-        let source = self.source.clone();
+        let source = self.source(target).await?;
         let (parts, mut received) = tokio::sync::mpsc::channel(PARTS_AHEAD);
         let read = blocking(move || {
             let repository = Repository::open(&source.location())?;

@@ -41,17 +41,52 @@ pub(super) struct Primitive {
     restored: Option<u64>,
     kept: Option<u64>,
     removed: Option<u64>,
+    pub(super) left_out: LeftOut,
     problem: Option<String>,
+}
+
+/// What does not return, apart from the keys that are kept. A dry run knows only `expired` and `options`.
+#[derive(Default, Serialize)]
+pub(super) struct LeftOut {
+    pub(super) expired: u64,
+    no_room: u64,
+    leased: u64,
+    pub(super) options: bool,
+}
+
+impl LeftOut {
+    /// Empty if nothing is left out.
+    fn text(&self) -> String {
+        let counts =
+            [(self.expired, "expired"), (self.no_room, "without room"), (self.leased, "with a lease")];
+        let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+        let reasons = counts.map(|(count, reason)| format!("{count} {reason}"));
+        Vec::from_iter(reasons.chain(self.options.then(|| "options".to_owned()))).join(", ")
+    }
+}
+
+/// A row of a table in which something is left out.
+#[derive(Serialize)]
+struct WithLeftOut<'a>(&'a Primitive);
+
+impl Row for WithLeftOut<'_> {
+    const HEADERS: &'static [&'static str] =
+        &["KIND", "NAME", "ACTION", "SIZE", "LENGTH", "RESTORED", "KEPT", "REMOVED", "LEFT OUT"];
+
+    fn cells(&self) -> Vec<String> {
+        let text = self.0.left_out.text();
+        self.0.cells().into_iter().chain([if text.is_empty() { "-".to_owned() } else { text }]).collect()
+    }
 }
 
 impl Primitive {
     pub(super) fn new(kind: PrimitiveKind, create: &Create) -> Self {
         let application = create.application.clone();
         let name = create.name.clone();
-        let (length, bytes, restored, kept, removed, problem) = Default::default();
+        let (length, bytes, restored, kept, removed, left_out, problem) = Default::default();
         let kind = kind.as_str();
         let action = Action::Create;
-        Self { application, kind, name, action, length, bytes, restored, kept, removed, problem }
+        Self { application, kind, name, action, length, bytes, restored, kept, removed, left_out, problem }
     }
 
     /// Adds the result of a partition.
@@ -59,6 +94,10 @@ impl Primitive {
         *self.restored.get_or_insert(0) += response.restored;
         *self.kept.get_or_insert(0) += response.kept;
         *self.removed.get_or_insert(0) += response.removed;
+        self.left_out.expired += response.expired;
+        self.left_out.no_room += response.no_room;
+        self.left_out.leased += response.leased;
+        self.left_out.options |= response.keeps_options;
         if response.is_kept {
             self.action = Action::Keep;
         }
@@ -90,13 +129,17 @@ impl Row for Primitive {
 }
 
 impl Report {
-    /// Fails if a primitive has a problem. One that is kept fails only if the command has named it.
+    /// Fails if a primitive has a problem or no room. One that is kept fails only if the command has named it.
     pub(super) fn print(&self, printing: Printing, is_application: bool) -> Result<(), Failure> {
         let outcome = if self.dry_run { "dry run, nothing has changed: " } else { "" };
         progress::notice(&format!("{outcome}read the backup of {} as of {}", self.group, self.time));
-        printing.printer().table(self, &self.primitives)?;
+        if self.primitives.iter().all(|primitive| primitive.left_out.text().is_empty()) {
+            printing.printer().table(self, &self.primitives)?;
+        } else {
+            printing.printer().table(self, &Vec::from_iter(self.primitives.iter().map(WithLeftOut)))?;
+        }
         let mut problems = Vec::new();
-        for Primitive { kind, name, action, length, problem, .. } in &self.primitives {
+        for Primitive { kind, name, action, length, left_out, problem, .. } in &self.primitives {
             if *length == Some(0) && !is_application {
                 progress::notice(&format!(
                     "warning: {kind} \"{name}\" was empty at that time: for its earlier data, use an earlier --time"
@@ -107,6 +150,18 @@ impl Report {
                     .as_ref()
                     .map(|problem| format!("{kind} \"{name}\" is not back completely: {problem}")),
             );
+            if left_out.options {
+                progress::notice(&format!(
+                    "warning: {kind} \"{name}\" does not get the options of the backup, because it has others, or data that \
+                     they would harm: to see them, use --as with another name"
+                ));
+            }
+            if left_out.no_room > 0 {
+                problems.push(format!(
+                    "{kind} \"{name}\" has no room for all data of the backup: raise its limit and run the command again, \
+                     or use --as with another name"
+                ));
+            }
             let kept = format!(
                 "{kind} \"{name}\" has data, and stays as it is: use --replace, or --as with another name"
             );

@@ -7,14 +7,16 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use prost::Message as _;
-use synod_backup::internal::{Part, Share};
+use synod_backup::internal::{Part, Share, token_record};
 use synod_client::internal::undo_step;
 use synod_client::{Group, PrimitiveKind};
-use synod_proto::primitive::v1::undo::{Add, Begin, Commit, Finish, Raise, Step};
-use synod_proto::primitive::v1::{Create, Undo, UndoResponse};
+use synod_proto::primitive::v1::undo::{Add, Begin, Commit, Finish, Raise, Step, Survey};
+use synod_proto::primitive::v1::undo_response::Clock;
+use synod_proto::primitive::v1::{Create, FenceGuard, Undo, UndoResponse};
 use synod_types::{ErrorCode, PartitionId};
 
 use super::report::{Action, Primitive};
+use super::tokens::{self, Ceilings};
 use crate::exit::Failure;
 use crate::progress;
 
@@ -31,6 +33,8 @@ struct Copy {
     create: Create,
     /// 0 if the partition takes no records.
     id: u64,
+    /// They are sent last.
+    tokens: Vec<FenceGuard>,
 }
 
 /// An undo in progress. The partitions discard what is not committed when the session of the client ends.
@@ -39,6 +43,7 @@ pub(super) struct Transfer {
     replace: bool,
     is_dry: bool,
     request_bytes: u64,
+    clocks: Vec<Clock>,
     copies: Vec<Copy>,
     /// By name and type.
     primitives: BTreeMap<(String, PrimitiveKind), Primitive>,
@@ -71,20 +76,24 @@ fn partitions(group: &Group) -> impl Iterator<Item = PartitionId> + use<> {
     (0..group.topology().slots.partitions()).map(PartitionId)
 }
 
-/// Raises the index of all partitions. Returns the size that their commands can have.
-async fn raise(group: &Group, index: u64) -> Result<u64, Failure> {
-    let raise = Undo { id: 0, step: Some(Step::RaiseIndex(Raise { index })) };
-    let responses =
-        try_join_all(partitions(group).map(|at| undo_step(group, at, None, raise.clone()))).await?;
-    Ok(responses.into_iter().map(|response| response.request_bytes).min().unwrap_or_default())
+/// Executes a step that needs no primitive. Returns the responses in the order of the partitions.
+pub(super) async fn on_all_partitions(group: &Group, step: Step) -> Result<Vec<UndoResponse>, Failure> {
+    let undo = Undo { id: 0, step: Some(step) };
+    Ok(try_join_all(partitions(group).map(|at| undo_step(group, at, None, undo.clone()))).await?)
 }
 
 impl Transfer {
     /// Checks the permission and the feature level, before the backup is read.
     pub(super) async fn start(group: Group, replace: bool, is_dry: bool) -> Result<Self, Failure> {
-        let request_bytes = raise(&group, 0).await?;
+        let responses = on_all_partitions(&group, Step::Survey(Survey::default())).await?;
+        let request_bytes = responses.iter().map(|response| response.request_bytes).min().unwrap_or_default();
+        let clocks = responses.into_iter().filter_map(|response| response.clock).collect();
         let (copies, primitives, planned, sent_bytes) = Default::default();
-        Ok(Self { group, replace, is_dry, request_bytes, copies, primitives, planned, sent_bytes })
+        Ok(Self { group, replace, is_dry, request_bytes, clocks, copies, primitives, planned, sent_bytes })
+    }
+
+    pub(super) fn clocks(&self) -> Vec<Clock> {
+        self.clocks.clone()
     }
 
     pub(super) fn part_bytes(&self) -> Option<usize> {
@@ -102,12 +111,12 @@ impl Transfer {
     pub(super) async fn send(&mut self, part: Part) -> Result<(), Failure> {
         match (part, self.copies.last().filter(|copy| copy.id != 0)) {
             (Part::Share(share), _) => {
-                let Share { partition, kind, description, begin, length } = *share;
+                let Share { partition, kind, description, begin, length, tokens } = *share;
                 let application = self.group.application().to_owned();
                 let name = description.name;
                 let options = description.options;
                 let create = Create { application, kind: kind.number(), name, options };
-                self.begin(Copy { partition, kind, create, id: 0 }, begin, length).await
+                self.begin(Copy { partition, kind, create, id: 0, tokens }, begin, length).await
             }
             (Part::Records(records), Some(copy)) => {
                 let add = Add { records };
@@ -142,6 +151,10 @@ impl Transfer {
             _ if self.replace => Action::Replace,
             _ => Action::Add,
         });
+        primitive.left_out.options |= response.keeps_options;
+        if self.is_dry && !response.is_kept {
+            primitive.left_out.expired += begin.expired;
+        }
         copy.id = response.id;
         self.copies.push(copy);
         Ok(())
@@ -156,8 +169,22 @@ impl Transfer {
         }
         for ((_, kind), (create, partitions)) in missing {
             for partition in partitions {
-                let begin = Begin::default();
-                self.begin(Copy { partition, kind, create: create.clone(), id: 0 }, begin, None).await?;
+                let copy = Copy { partition, kind, create: create.clone(), id: 0, tokens: Vec::new() };
+                self.begin(copy, Begin { is_adapted: true, ..Begin::default() }, None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the partitions continue above an index, and completes the copies with their fencing tokens.
+    async fn send_tokens(&self, index: u64) -> Result<(), Failure> {
+        on_all_partitions(&self.group, Step::RaiseIndex(Raise { index })).await?;
+        let locks = self.copies.iter().flat_map(|copy| &copy.tokens).map(|token| token.lock);
+        let ceilings = Ceilings::find(&self.group, index, locks.collect()).await?;
+        for copy in &self.copies {
+            for tokens in copy.tokens.chunks(tokens::AT_ONCE) {
+                let records = tokens.iter().map(|token| token_record(ceilings.limit(*token))).collect();
+                copy.step(&self.group, Step::Add(Add { records })).await?;
             }
         }
         Ok(())
@@ -168,14 +195,15 @@ impl Transfer {
         self.fill_up().await?;
         self.copies.retain(|copy| copy.id != 0);
         if !self.copies.is_empty() {
-            raise(&self.group, index).await?;
+            self.send_tokens(index).await?;
         }
         let again = |error: synod_client::Error| {
             Failure::from(error).hint("a part might be back: run the command again")
         };
         let mut responses = Vec::new();
         for copy in &self.copies {
-            responses.push(match copy.step(&self.group, Step::Commit(Commit {})).await {
+            let keeps_options = self.primitives.get(&copy.key()).is_some_and(|it| it.left_out.options);
+            responses.push(match copy.step(&self.group, Step::Commit(Commit { keeps_options })).await {
                 // Only this primitive is affected, and it is unchanged.
                 Err(error)
                     if matches!(
@@ -202,7 +230,9 @@ impl Transfer {
                     tokio::time::sleep(pause).await;
                     pause = POLL_MAX.min(pause * 2);
                     response = copy.step(&self.group, Step::Finish(Finish {})).await.map_err(again)?;
-                    display.set_position(before + response.restored + response.kept);
+                    display.set_position(
+                        before + response.restored + response.kept + response.expired + response.no_room,
+                    );
                 }
                 self.primitives.entry(copy.key()).and_modify(|primitive| primitive.count(response));
             }
