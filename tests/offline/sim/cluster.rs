@@ -67,7 +67,7 @@ fn readers_old_clients_and_administrators_change_only_what_they_should() {
 }
 
 #[test]
-fn interrupted_undo_can_be_repeated_and_leaves_nothing() {
+fn interrupted_undo_can_be_repeated_harms_nothing_and_leaves_nothing() {
     check(Subject::Undo, by_effort(3, 60));
 }
 
