@@ -91,7 +91,6 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::KeyspaceMoves, "skipping revisions", &[4, 1315, 12]),
     Addition::field(Feature::KeyspaceMoves, "freezing a keyspace", &[4, 1316]),
     Addition::field(Feature::DeclaredCopies, "beginning an epoch", &[40]),
-    Addition::field(Feature::Undo, "an undo", &[4, 9]),
     Addition::field(Feature::SeparateMapTtl, "changing only the TTL of an entry", &[4, 312]),
     Addition::field(Feature::SeparateMapTtl, "keeping the TTL of an entry", &[4, 313]),
     Addition::field(Feature::SeparateMapTtl, "keeping the TTL of an entry", &[4, 314]),
@@ -109,6 +108,8 @@ const ADDED: &[Addition] = &[
     Addition::value(Feature::ExplicitPartition, "an explicit partition 0", &[4, 403, 2], 0),
     Addition::value(Feature::ExplicitPartition, "an explicit partition 0", &[4, 704, 2], 0),
     Addition::value(Feature::ExplicitPartition, "an explicit partition 0", &[4, 806, 2], 0),
+    // Logs of level 5 have undos, too. They could harm current data, so no leader logs another one.
+    Addition::field(Feature::HarmlessUndo, "an undo", &[4, 9]),
 ];
 
 /// Something that a feature level added to the log.
@@ -505,6 +506,12 @@ mod tests {
                 assert_eq!([5, 6].map(|level| is_rejected(&clear, level)), [is_new, false], "{clear:?}");
             }
         }
+    }
+
+    #[test]
+    fn new_undo_requires_level_6() {
+        let undo = Operation::Undo(Default::default());
+        assert!(is_rejected(&undo, 5) && !is_rejected(&undo, 6));
     }
 
     #[test]

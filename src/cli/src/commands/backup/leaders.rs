@@ -75,6 +75,14 @@ impl<'a> Leaders<'a> {
         .await
     }
 
+    /// As [`Leaders::backups`], but fails unless each partition has a continuous backup.
+    pub(crate) async fn required_backups(&self) -> Result<Vec<BackupStatus>, Failure> {
+        self.backups().await?.into_iter().collect::<Option<Vec<_>>>().ok_or_else(|| {
+            let message = format!("group {} has no continuous backup", self.name);
+            Failure::not_found(message).hint("set spec.backup, or name a store with --from")
+        })
+    }
+
     /// Returns the results in the order of the partitions.
     pub(crate) async fn call<T>(
         &self,

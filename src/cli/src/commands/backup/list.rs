@@ -134,10 +134,7 @@ impl Arguments {
 
 async fn of_group(target: &Target) -> Result<Backup, Failure> {
     let leaders = Leaders::of(target).await?;
-    let Some(statuses) = leaders.backups().await?.into_iter().collect::<Option<Vec<_>>>() else {
-        let message = format!("group {} has no continuous backup", leaders.name);
-        return Err(Failure::not_found(message).hint("set spec.backup, or list a store with --from"));
-    };
+    let statuses = leaders.required_backups().await?;
     let verified = statuses.iter().max_by_key(|it| it.verified_ms).cloned().unwrap_or_default();
     let mut problems = statuses.iter().enumerate().filter(|(_, it)| !it.problem.is_empty());
     Ok(Backup {

@@ -45,8 +45,9 @@ impl Secrets {
 #[derive(Clone, Debug, clap::Args)]
 #[group(skip)]
 pub(super) struct Source {
-    #[arg(long, value_name = "URL", env = "SYNOD_BACKUP_URL", hide_env_values = true, help = FROM)]
-    pub(super) from: String,
+    // Only an undo has a default.
+    #[arg(long, required = true, value_name = "URL", env = "SYNOD_BACKUP_URL", hide_env_values = true, help = FROM)]
+    pub(super) from: Option<String>,
 
     #[command(flatten)]
     pub(super) secrets: Secrets,
@@ -62,7 +63,7 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn location(&self) -> Location {
-        self.secrets.location(&self.from)
+        self.secrets.location(self.from.as_deref().unwrap_or_default())
     }
 }
 
