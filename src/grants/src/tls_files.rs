@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::{fmt, fs, io};
 
 use synod_proto::crypto;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::{self, RootCertStore};
 
@@ -115,9 +115,7 @@ impl TlsFiles {
             roots.add(certificate.clone()).map_err(|error| self.invalid(CA, crypto::explain(&error)))?;
         }
         let chain = certificates(&self.certificate).map_err(|problem| self.invalid(CERTIFICATE, problem))?;
-        // The error can quote a line of the file.
-        let key = PrivateKeyDer::from_pem_slice(&self.key)
-            .map_err(|_| self.invalid(KEY, "no private key found: use a whole one in PEM"))?;
+        let key = crypto::private_key(&self.key).map_err(|problem| self.invalid(KEY, problem))?;
         let own = CertifiedKey::from_der(chain, key, &crypto::provider()).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => {
                 self.invalid(CERTIFICATE, format!("{error}: copy it together with its {KEY}"))

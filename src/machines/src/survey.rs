@@ -38,6 +38,8 @@ pub fn read_tls_dir(dir: &Path) -> Result<NodeTls, Error> {
     };
     let ca_pem = read("ca.crt")?;
     let client = ClientCertificate { certificate: read("tls.crt")?, key: read("tls.key")? };
+    synod_proto::crypto::private_key(client.key.as_bytes())
+        .map_err(|problem| invalid(format!("invalid \"{}\": {problem}", dir.join("tls.key").display())))?;
     Ok(NodeTls { ca_pem, server_name: None, client: Some(client) })
 }
 

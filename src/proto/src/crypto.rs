@@ -3,12 +3,27 @@
 use std::io;
 
 use rustls::crypto::CryptoProvider;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::pem::PemObject as _;
 use rustls::{CertificateError, Error, PeerIncompatible};
 
 /// Returns the default provider of rustls, which is based on AWS-LC.
 // By name, because rustls has no default in a program that also enables another provider.
 pub fn provider() -> CryptoProvider {
     rustls::crypto::aws_lc_rs::default_provider()
+}
+
+/// Reads a private key in PEM.
+///
+/// # Errors
+/// The problem and its remedy. It never quotes the text, which is secret.
+pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, &'static str> {
+    // The markers of PKCS #8 and of OpenSSL's traditional format.
+    let text = String::from_utf8_lossy(pem);
+    if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
+        return Err("the private key has a passphrase: remove it with `openssl pkey`");
+    }
+    PrivateKeyDer::from_pem_slice(pem).map_err(|_| "no private key found: use a whole one in PEM")
 }
 
 /// Describes an error of rustls, with its cause and remedy if the user can fix it.

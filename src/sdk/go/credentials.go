@@ -126,6 +126,9 @@ func parseCredentials(files map[string][]byte) (*credentialSet, error) {
 			return nil, fmt.Errorf("%s is incomplete or invalid: provide PEM-encoded certificates", name)
 		}
 	}
+	if bytes.Contains(files["tls.key"], []byte("BEGIN ENCRYPTED")) || bytes.Contains(files["tls.key"], []byte("4,ENCRYPTED")) {
+		return nil, errors.New("tls.key has a passphrase: remove it with `openssl pkey`")
+	}
 	pair, err := tls.X509KeyPair(files["tls.crt"], files["tls.key"])
 	if err != nil {
 		return nil, errors.New("tls.key is not the key of tls.crt: provide both from the same renewal, in PEM")

@@ -10,8 +10,8 @@ use std::time::Duration;
 use synod_proto::crypto;
 use synod_types::ErrorCode;
 use tokio_rustls::rustls::RootCertStore;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::CertifiedKey;
 
 use crate::connection::resolver::with_port;
@@ -94,10 +94,9 @@ impl Location {
         let [ca, certificate, key, addresses] = files?;
         certificates("ca.crt", &ca)?;
         let chain = certificates("tls.crt", &certificate)?;
-        PrivateKeyDer::from_pem_slice(key.as_bytes())
-            .ok()
-            .and_then(|key| CertifiedKey::from_der(chain, key, &crypto::provider()).ok())
-            .ok_or("tls.key is not the key of tls.crt: provide both from the same renewal, in PEM")?;
+        let parsed = crypto::private_key(key.as_bytes()).map_err(|problem| format!("tls.key: {problem}"))?;
+        CertifiedKey::from_der(chain, parsed, &crypto::provider())
+            .map_err(|_| "tls.key is not the key of tls.crt: provide both from the same renewal")?;
         let trust = Trust::ca(ca).map_err(|error| error.message().to_owned())?;
         let addresses = self.addresses.clone().map_or_else(|| parse_addresses(&addresses), Ok)?;
         Ok(Access { addresses, trust: trust.with_certificate(&certificate, &key) })
@@ -147,6 +146,21 @@ mod tests {
     use synod_harness::Certificates;
 
     use super::*;
+
+    #[test]
+    fn key_with_a_passphrase_is_named() {
+        let (dir, ca) = (tempfile::tempdir().unwrap(), Certificates::default());
+        let pair = ca.issue(&[]);
+        pair.write(dir.path(), &ca.pem());
+        let pkcs8 = pair.key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
+        let traditional = pair.key.replacen("KEY-----", "KEY-----\nProc-Type: 4,ENCRYPTED\n", 1);
+        for key in [pkcs8, traditional] {
+            fs::write(dir.path().join("tls.key"), key).unwrap();
+            let location = Location { dir: dir.path().into(), ca_pem: None, addresses: Some([].into()) };
+            let error = CredentialFiles::open(location).unwrap_err();
+            assert!(error.message().contains("tls.key: the private key has a passphrase"), "{error}");
+        }
+    }
 
     #[test]
     fn broken_file_is_named_and_keeps_the_last_valid_ones() {

@@ -109,6 +109,7 @@ function firstCertificate(name: string, pem: string): X509Certificate {
 }
 
 function keyOf(certificate: X509Certificate, pem: string): KeyObject {
+  if (/(BEGIN |4,)ENCRYPTED/.test(pem)) throw new Error("tls.key has a passphrase: remove it with `openssl pkey`");
   try {
     const key = createPrivateKey(pem);
     if (certificate.checkPrivateKey(key)) return key;

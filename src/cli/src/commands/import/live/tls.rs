@@ -10,7 +10,7 @@ use synod_proto::crypto;
 use tokio::sync::mpsc;
 use tokio_rustls::rustls::client::ResolvesClientCert;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{
     CertificateError, ClientConfig, ClientConnection, Error, RootCertStore, SignatureScheme,
@@ -30,8 +30,7 @@ pub(super) fn client(ca: &str, identity: Option<(&str, &str)>) -> Result<Arc<Cli
     let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| error.to_string())?.with_root_certificates(roots);
     let Some((certificate, key)) = identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
-    let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
-        .map_err(|error| format!("invalid private key: {error}"))?;
+    let key = crypto::private_key(key.as_bytes())?;
     let key = provider
         .key_provider
         .load_private_key(key)

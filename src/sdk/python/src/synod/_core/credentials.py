@@ -118,6 +118,8 @@ class CredentialDirectory:
         ca = self._ca or files["ca.crt"]
         context = _certificates("ca.crt", ca)
         _certificates("tls.crt", files["tls.crt"])
+        if "BEGIN ENCRYPTED" in files["tls.key"] or "4,ENCRYPTED" in files["tls.key"]:
+            raise _InvalidFileError("tls.key has a passphrase: remove it with `openssl pkey`")
         try:
             # This takes only paths. Without a password, OpenSSL would ask for one on the terminal.
             context.load_cert_chain(self._path / "tls.crt", self._path / "tls.key", password="")
