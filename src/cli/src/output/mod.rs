@@ -153,7 +153,16 @@ pub(crate) fn json_line(record: &impl Serialize) -> io::Result<String> {
 
 fn yaml(writer: &mut impl Write, record: &impl Serialize) -> io::Result<()> {
     let text = serde_yaml::to_string(record).map_err(io::Error::other)?;
-    writer.write_all(text.as_bytes())
+    if !text.contains(|c| c != '\n' && text::is_control(c)) {
+        return writer.write_all(text.as_bytes());
+    }
+    // The serializer does not escape characters that change the direction of text. JSON is YAML, too.
+    match serde_yaml::to_value(record).map_err(io::Error::other)? {
+        serde_yaml::Value::Sequence(items) => {
+            items.iter().try_for_each(|item| writeln!(writer, "- {}", json_line(item)?))
+        }
+        _ => writeln!(writer, "{}", json_line(record)?),
+    }
 }
 
 #[cfg(test)]
@@ -186,6 +195,16 @@ mod tests {
         let result = |format| printed(format, |printer| printer.result(&Record { value: 7 }, "").unwrap());
         assert_eq!(result(Format::Table), "");
         assert!(result(Format::Json).contains('7'));
+    }
+
+    #[test]
+    fn yaml_escapes_a_change_of_direction_and_keeps_the_value() {
+        let item = serde_json::json!({ "a\u{202e}": "b\u{202e}\nc", "version": 1 });
+        for record in [serde_json::json!([item, 2]), item] {
+            let text = printed(Format::Yaml, |printer| printer.result(&record, "").unwrap());
+            assert!(text.is_ascii(), "{text:?}");
+            assert_eq!(serde_yaml::from_str::<serde_json::Value>(&text).unwrap(), record);
+        }
     }
 
     #[test]

@@ -129,7 +129,7 @@ fn escaped(text: &str) -> String {
 }
 
 /// Returns whether a character is a control character or changes the direction of text.
-fn is_control(c: char) -> bool {
+pub(super) fn is_control(c: char) -> bool {
     c.is_control() || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
