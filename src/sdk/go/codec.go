@@ -2,6 +2,7 @@ package synod
 
 import (
 	"encoding/json"
+	"fmt"
 	"strconv"
 )
 
@@ -58,8 +59,8 @@ type DecodeError struct {
 	Err error
 }
 
-// Error returns the message of the codec.
-func (e *DecodeError) Error() string { return e.Err.Error() }
+// Error returns only the type of the codec's error. Its message can quote the value, which must not get into a log.
+func (e *DecodeError) Error() string { return fmt.Sprintf("the codec has returned a %T", e.Err) }
 
 // Unwrap returns the error of the codec.
 func (e *DecodeError) Unwrap() error { return e.Err }

@@ -6,6 +6,7 @@ use std::process::Stdio;
 use rustix::process::{Pid, Signal, kill_process};
 use synod_harness::{DEADLINE, eventually};
 use synod_tests::running::is_running;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Child;
 
 use super::synod::Synod;
@@ -197,15 +198,10 @@ async fn forced_release(synod: &Synod) {
 
 async fn parent_killed(synod: &Synod) {
     let (mut parent, pid) = start_command(synod, "killed").await;
-    let parent_pid = pid_of(&parent).as_raw_nonzero();
-    let children = format!("/proc/{parent_pid}/task/{parent_pid}/children");
-    let is_watchdog = |child: &str| {
-        std::fs::read_to_string(format!("/proc/{child}/cmdline"))
-            .is_ok_and(|line| line.contains("\0watchdog\0"))
-    };
-    let has_watchdog =
-        async || std::fs::read_to_string(&children).unwrap().split_whitespace().any(is_watchdog);
-    eventually("the watchdog runs", has_watchdog).await;
+    // The parent answers this signal only after it has given the command to the watchdog.
+    kill_process(pid_of(&parent), Signal::TSTP).unwrap();
+    let mut notices = BufReader::new(parent.stderr.take().unwrap()).lines();
+    while !notices.next_line().await.unwrap().unwrap().contains("cannot suspend") {}
     parent.kill().await.unwrap();
     eventually("the watchdog stops the command", async || !is_running(pid)).await;
 }

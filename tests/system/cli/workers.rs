@@ -61,7 +61,10 @@ async fn workers_retry_until_a_message_has_failed_and_redrive_returns_one() {
 
     synod.line("queue push mail letter card").await;
     let worker = synod.run(&words("queue run mail --max-deliveries 1 --until-empty -- grep -q card")).await;
-    assert!(worker.err.contains("message 'letter': the command failed with exit code 1"), "{worker:?}");
+    assert!(worker.err.contains("the command failed with exit code 1"), "{worker:?}");
+    let dead = synod.json(&words("queue list mail --all")).await;
+    assert!(worker.err.contains(dead[0]["message_id"].as_str().unwrap()), "{worker:?} {dead}");
+    assert!(!format!("{} {}", worker.err, dead[0]["last_error"]).contains("letter"), "{worker:?} {dead}");
     assert!(worker.err.contains("commands: 1 succeeded, 1 failed, 0 stopped\n"), "{worker:?}");
     synod.line("queue push private secret").await;
     let worker =
@@ -71,6 +74,28 @@ async fn workers_retry_until_a_message_has_failed_and_redrive_returns_one() {
     synod.line("queue push jobs unstarted").await;
     assert_eq!(synod.run(&words("queue run jobs -- /no/such/program")).await.code, 127);
     assert_eq!(synod.line("queue pop jobs").await, "unstarted\n");
+}
+
+#[tokio::test]
+async fn killed_worker_leaves_no_command_running() {
+    let synod = Synod::start(1, 1).await;
+    synod.line("stream create-consumer log c").await;
+    for line in ["queue push jobs a b", "stream publish log s a", "stream publish log s b"] {
+        synod.line(line).await;
+    }
+    // The input ends only after the watchdog knows the command. Its child ignores SIGTERM, too.
+    let script = "trap '' TERM; cat >/dev/null; sleep 600 & echo started; wait";
+    for worker in ["queue run jobs -j 2", "stream run log c -j 2"] {
+        let mut child =
+            synod.command(&[&words(worker)[..], &["--", "sh", "-c", script]].concat()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        for _ in 0..2 {
+            assert_eq!(timeout(DEADLINE, lines.next_line()).await.unwrap().unwrap().unwrap(), "started");
+        }
+        child.kill().await.unwrap();
+        // Each process of a command keeps the output open.
+        assert_eq!(timeout(DEADLINE, lines.next_line()).await.expect(worker).unwrap(), None);
+    }
 }
 
 #[tokio::test]

@@ -123,14 +123,27 @@ impl Program {
         signals: &mut Signals,
         lost: impl Future<Output = String>,
     ) -> Result<Ended, Failure> {
+        let watchdog = if held.has_watchdog {
+            Watchdog::start(self.grace(), self.interactive)
+        } else {
+            Watchdog::default()
+        };
         let child = self.start(held)?;
+        let ended = watchdog.guard(child.id(), self.supervise(child, signals, lost)).await;
+        watchdog.dismiss().await;
+        ended
+    }
+
+    async fn supervise(
+        &self,
+        child: Child,
+        signals: &mut Signals,
+        lost: impl Future<Output = String>,
+    ) -> Result<Ended, Failure> {
         let processes = Processes::of(child.id(), self.interactive);
-        let watchdog = processes
-            .filter(|_| held.has_watchdog)
-            .and_then(|processes| Watchdog::start(processes, self.grace()));
         let mut running = Running { child, processes, is_interactive: self.interactive };
         let mut lost = std::pin::pin!(lost);
-        let ended = loop {
+        loop {
             tokio::select! {
                 biased;
                 reason = &mut lost => {
@@ -145,11 +158,7 @@ impl Program {
                     break Err(failure);
                 },
             }
-        };
-        if let Some(watchdog) = watchdog {
-            watchdog.dismiss().await;
         }
-        ended
     }
 
     fn start(&self, held: Held<'_>) -> Result<Child, Failure> {

@@ -1,33 +1,31 @@
-//! The watchdog of `lock run` and `election run`: stops the command if its parent process was killed.
+//! The watchdog: a second process that stops the commands of its parent if that was killed.
 //!
-//! The parent holds the other end of the watchdog's standard input. If standard input closes without the message
-//! [`DISMISSED`], the parent was killed. Its lock or leadership is then no longer renewed.
+//! Nothing renews the lock, the leadership or the job of such a command, so another process would do the same work at the same
+//! time. The parent writes `+PID` and `-PID` to the watchdog's standard input, one in each line. When that closes, the watchdog
+//! stops the commands that are left.
 
-use std::io::{self, Read as _};
+use std::collections::HashSet;
+use std::io::{self, PipeWriter, Write as _};
 use std::process::Stdio;
 use std::time::Duration;
 
+use futures::future::join_all;
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, test_kill_process,
     test_kill_process_group, waitid,
 };
-use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep};
 
 use crate::exit::{Exit, Failure};
 use crate::progress::notice;
 
-/// The message from the parent that the command has ended.
-const DISMISSED: &[u8] = b"dismissed";
-
 /// Interval between checks whether the processes have ended.
 const INTERVAL: Duration = Duration::from_millis(20);
 
-/// Stop a command when standard input ends.
+/// Stop commands when standard input ends.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    pid: i32,
     grace_ms: u64,
     #[arg(long)]
     alone: bool,
@@ -35,19 +33,30 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Some(pid) = Pid::from_raw(self.pid).filter(|pid| !pid.is_init()) else {
-            return Err(Failure::usage(format!("invalid process ID {}", self.pid)));
-        };
-        let mut message = Vec::new();
         // An error also means that the parent has ended.
-        let _ = io::stdin().lock().take(64).read_to_end(&mut message);
-        if message == DISMISSED {
+        let left = running(io::stdin().lines().map_while(Result::ok));
+        if left.is_empty() {
             return Ok(Exit::SUCCESS);
         }
-        Processes { pid, is_alone: self.alone }.stop(Duration::from_millis(self.grace_ms)).await;
-        notice("the process that held the lock or leadership was killed; its command was stopped");
+        let grace = Duration::from_millis(self.grace_ms);
+        join_all(left.into_iter().map(|pid| Processes { pid, is_alone: self.alone }.stop(grace))).await;
+        notice("`synod` was killed; its commands were stopped");
         Ok(Exit::LOST)
     }
+}
+
+/// Returns the commands that have started and not ended.
+fn running(lines: impl Iterator<Item = String>) -> HashSet<Pid> {
+    let mut running = HashSet::new();
+    for change in lines.filter_map(|line| line.parse::<i32>().ok()) {
+        // A signal for the process group 1 would go to all processes.
+        match change.checked_abs().and_then(Pid::from_raw).filter(|pid| !pid.is_init()) {
+            Some(pid) if change > 0 => running.insert(pid),
+            Some(pid) => running.remove(&pid),
+            None => continue,
+        };
+    }
+    running
 }
 
 /// The processes of a command.
@@ -133,39 +142,68 @@ impl Processes {
     }
 }
 
-/// A running watchdog process, as seen by its parent.
+/// The watchdog process, as seen by its parent. The default has none, and protects nothing.
+#[derive(Default)]
 pub(super) struct Watchdog {
-    child: Child,
+    process: Option<(Child, PipeWriter)>,
 }
 
 impl Watchdog {
-    /// Starts a watchdog for a running command. If this process is killed within the few milliseconds before the
-    /// watchdog runs, the command continues. The same applies if the watchdog cannot be started.
-    pub(super) fn start(processes: Processes, grace: Duration) -> Option<Self> {
+    /// Starts a watchdog for any number of commands. With `is_alone`, it signals only a command, not its process group.
+    pub(super) fn start(grace: Duration, is_alone: bool) -> Self {
         let started = std::env::current_exe().and_then(|program| {
+            let (reader, writer) = io::pipe()?;
             let mut command = Command::new(program);
-            command.arg("watchdog");
-            if processes.is_alone {
-                command.arg("--alone");
-            }
-            command.arg(processes.pid.as_raw_nonzero().to_string()).arg(grace.as_millis().to_string());
+            // The name of the file can be that of the kubectl plugin.
+            command.arg0("synod").arg("watchdog").args(is_alone.then_some("--alone"));
+            command.arg(grace.as_millis().to_string()).env_remove("SYNOD_LOG");
             // In its own process group, so that signals from the terminal do not end it.
-            command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).spawn()
+            Ok((command.process_group(0).stdin(reader).stdout(Stdio::null()).spawn()?, writer))
         });
         let warn = |error| {
-            notice(&format!(
-                "cannot start the watchdog, so the command continues if `synod` is killed: {error}"
-            ));
+            notice(&format!("cannot start the watchdog, so commands continue if `synod` is killed: {error}"));
         };
-        started.map_err(warn).ok().map(|child| Self { child })
+        Self { process: started.map_err(warn).ok() }
     }
 
-    /// Ends the watchdog after the command has ended.
-    pub(super) async fn dismiss(mut self) {
-        if let Some(mut stdin) = self.child.stdin.take() {
-            // An error means that the watchdog has already ended.
-            let _ = stdin.write_all(DISMISSED).await;
+    /// Has the watchdog stop a command that was just started, if this process ends before `end` returns.
+    pub(super) async fn guard<T>(&self, id: Option<u32>, end: impl Future<Output = T>) -> T {
+        self.send('+', id);
+        let ended = end.await;
+        self.send('-', id);
+        ended
+    }
+
+    fn send(&self, sign: char, id: Option<u32>) {
+        if let Some((mut pipe, id)) = self.process.as_ref().map(|(_, pipe)| pipe).zip(id) {
+            // One write, so that a kill cannot cut the number. An error means that the watchdog was killed.
+            let _ = pipe.write_all(
+                format!(
+                    "{sign}{id}
+"
+                )
+                .as_bytes(),
+            );
         }
-        let _ = self.child.wait().await;
+    }
+
+    /// Ends the watchdog after the commands have ended.
+    pub(super) async fn dismiss(self) {
+        if let Some((mut child, pipe)) = self.process {
+            drop(pipe);
+            let _ = child.wait().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_commands_that_have_not_ended_are_left() {
+        let lines = ["+20", "+30", "-20", "+1", "+0", "x", "-2147483648", "+40", "-40", "+40"];
+        let expected = [30, 40].map(|pid| Pid::from_raw(pid).unwrap());
+        assert_eq!(running(lines.into_iter().map(str::to_owned)), HashSet::from(expected));
     }
 }

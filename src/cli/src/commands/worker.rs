@@ -19,7 +19,7 @@ use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, timeout};
 
 use super::command_runner::{command_of, exit_of, spawn, unwaitable};
-use super::watchdog::Processes;
+use super::watchdog::{Processes, Watchdog};
 use crate::exit::{Exit, Failure};
 use crate::progress::notice;
 use crate::stop::Stop;
@@ -27,6 +27,9 @@ use crate::{input, output};
 
 /// Time from SIGTERM to SIGKILL for a command.
 const KILL_AFTER: Duration = Duration::from_secs(2);
+
+/// The same after the worker was killed. It is short, because another worker can get the message soon.
+const KILL_ORPHANS_AFTER: Duration = Duration::from_millis(300);
 
 /// Maximum time from the death of a command to the same signal for the worker. systemd signals all processes, one by one.
 const SIGNAL_LAG: Duration = Duration::from_millis(500);
@@ -77,9 +80,9 @@ pub(super) struct Worker {
     /// Exit when no message is ready, delayed or in progress, instead of waiting for new ones.
     #[arg(long)]
     until_empty: bool,
-    /// Leave the start of a queue's message out of the log and the stored error when its command fails.
-    #[arg(long)]
-    hide_payload: bool,
+    /// Asks for what always happens.
+    #[arg(long = "hide-payload", hide = true)]
+    _hide_payload: bool,
     /// Command to run, with its arguments. It reads the message from standard input.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
@@ -96,6 +99,18 @@ impl Worker {
     /// Processes messages until a signal. The commands get `names` as environment variables.
     pub(super) async fn run(&self, worker: worker::Worker, names: &[(&str, &str)]) -> Result<(), Failure> {
         let worker = self.configure(worker)?;
+        let watchdog = Watchdog::start(KILL_ORPHANS_AFTER, false);
+        let ended = self.work(worker, names, &watchdog).await;
+        watchdog.dismiss().await;
+        ended
+    }
+
+    async fn work(
+        &self,
+        worker: worker::Worker,
+        names: &[(&str, &str)],
+        watchdog: &Watchdog,
+    ) -> Result<(), Failure> {
         let signals = Mutex::new(Stop::new()?);
         let (failure, failed, running) = (OnceCell::new(), Notify::new(), Cell::new(0));
         let stopping = watch::Sender::new(false);
@@ -114,7 +129,7 @@ impl Worker {
                 let started = Instant::now();
                 let child = self.start(&job, names).inspect_err(|_| job.decline())?;
                 running.update(|count| count + 1);
-                let exit = finish(child, &job, &stopping, started).await;
+                let exit = watchdog.guard(child.id(), finish(child, &job, &stopping, started)).await;
                 running.update(|count| count - 1);
                 exit
             };
@@ -135,8 +150,8 @@ impl Worker {
                         job.never();
                     }
                     unsuccessful.update(|count| count + 1);
-                    let name = self.name_of(&job).map(|name| format!("message {name}: ")).unwrap_or_default();
-                    Err(format!("{name}the command failed with exit code {code}"))
+                    // The log names the job by its ID. It has more readers than the payload.
+                    Err(format!("the command failed with exit code {code}"))
                 }
                 Ok(End::Interrupted) => {
                     job.later(Duration::ZERO);
@@ -166,15 +181,6 @@ impl Worker {
         }
         ended?;
         failure.into_inner().map_or(Ok(()), Err)
-    }
-
-    /// Returns the sequence number of a message. In a queue, it has none, so this returns its start.
-    fn name_of(&self, job: &Job) -> Option<String> {
-        match &job.message {
-            Some(message) => Some(message.sequence.to_string()),
-            None if self.hide_payload => None,
-            None => Some(format!("'{}'", output::excerpt(job.value.trim_ascii_end()))),
-        }
     }
 
     fn announce_stop(&self) {

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::dialog::confirms;
 use super::findings::Findings;
 use super::options::{Options, PASSWORD_VARIABLE};
+use crate::commands::watchdog::Watchdog;
 use crate::exit::{Exit, Failure};
 use crate::output::{duration, quoted};
 
@@ -31,7 +32,10 @@ pub(super) async fn check_syntax(options: &Options, findings: &mut Findings) {
 
 pub(super) async fn stop_members(options: &Options) -> Result<(), Failure> {
     if let Some(script) = &options.stop_command {
-        return run(script, options.stop_timeout).await;
+        let watchdog = Watchdog::start(Duration::ZERO, false);
+        let stopped = run(script, options.stop_timeout, &watchdog).await;
+        watchdog.dismiss().await;
+        return stopped;
     }
     if confirms(
         "The group has taken over. Stop all members of etcd now. Are they stopped, and unable to restart?",
@@ -43,13 +47,13 @@ pub(super) async fn stop_members(options: &Options) -> Result<(), Failure> {
     Err(Failure::usage("the stop of etcd was not confirmed"))
 }
 
-async fn run(script: &str, limit: Duration) -> Result<(), Failure> {
+async fn run(script: &str, limit: Duration, watchdog: &Watchdog) -> Result<(), Failure> {
     let failed = |why: String| Failure::new(Exit::CONDITION, format!("--stop-command has failed: {why}"));
     let mut command = Command::new("sh");
     command.args(["-c", script]).env_remove(PASSWORD_VARIABLE).stdin(Stdio::null()).stdout(io::stderr());
     let mut shell =
         Shell(command.process_group(0).spawn().map_err(|error| failed(format!("cannot start sh: {error}")))?);
-    match timeout(limit, shell.0.wait()).await {
+    match watchdog.guard(shell.0.id(), timeout(limit, shell.0.wait())).await {
         Ok(Ok(status)) if status.success() => Ok(()),
         Ok(Ok(status)) => Err(failed(status.to_string())),
         Ok(Err(error)) => Err(failed(error.to_string())),
@@ -76,9 +80,10 @@ mod tests {
 
     #[tokio::test]
     async fn script_succeeds_only_with_exit_code_0_in_time() {
-        assert_eq!(run("cat", DEADLINE).await, Ok(()));
-        assert_eq!(run("exit 3", DEADLINE).await.unwrap_err().exit, Exit::CONDITION);
-        let late = run("sleep 60", Duration::from_millis(10)).await.unwrap_err();
+        let none = Watchdog::default();
+        assert_eq!(run("cat", DEADLINE, &none).await, Ok(()));
+        assert_eq!(run("exit 3", DEADLINE, &none).await.unwrap_err().exit, Exit::CONDITION);
+        let late = run("sleep 60", Duration::from_millis(10), &none).await.unwrap_err();
         assert!(late.message.contains("--stop-timeout"), "{late:?}");
     }
 }
