@@ -86,8 +86,10 @@ env:
   value: {{ include "synod.controller" $ }}
 - name: SYNOD_NAMESPACE
   value: {{ last . | quote }}
+{{- with $.Values.test.group }}
 - name: SYNOD_GROUP
-  value: {{ $.Values.test.group | quote }}
+  value: {{ . | quote }}
+{{- end }}
 volumeMounts:
 - name: token
   mountPath: /var/run/secrets/synod.dev

@@ -121,9 +121,9 @@ impl FromStr for LockFence {
     }
 }
 
-/// Returns the argument, unless it is empty.
-fn non_empty(argument: Option<&String>) -> Option<String> {
-    argument.filter(|argument| !argument.is_empty()).cloned()
+/// Returns a name, if it is set.
+fn non_empty(name: String) -> Option<String> {
+    Some(name).filter(|name| !name.is_empty())
 }
 
 impl Target {
@@ -165,10 +165,10 @@ impl Target {
             Some(dir) => self.with_credentials(general, dir),
             None => self.with_controller_or_nodes(general),
         };
-        if let Some(namespace) = non_empty(Some(&self.namespace_name())) {
+        if let Some(namespace) = non_empty(self.namespace_name()) {
             builder = builder.namespace(namespace);
         }
-        if let Some(group) = non_empty(Some(&self.group_name())) {
+        if let Some(group) = non_empty(self.group_name()) {
             builder = builder.group(group);
         }
         builder
@@ -178,7 +178,7 @@ impl Target {
         if !self.ignores_addresses() {
             builder = self.direct.configure(builder);
         }
-        if let Some(controller) = non_empty(self.controller.as_ref()) {
+        if let Some(controller) = &self.controller {
             builder = builder.controller(controller);
         }
         if let Some(ca) = &self.controller_ca {
@@ -211,7 +211,7 @@ impl Target {
                            outside a cluster, use `kubectl synod`";
             WARNED.call_once(|| progress::notice(warning));
         }
-        let has_address = non_empty(self.controller.as_ref()).is_some() || self.is_direct();
+        let has_address = self.controller.is_some() || self.is_direct();
         let builder = if has_address { builder } else { kubectl::attach(builder).await? };
         Ok(builder.build().await?)
     }
@@ -315,7 +315,7 @@ impl Target {
         if let Some(dir) = self.credentials_dir() {
             return format!("check that the nodes in \"{}\" are running", dir.join("addresses").display());
         }
-        match non_empty(self.controller.as_ref()) {
+        match &self.controller {
             Some(address) => format!("check that the controller is running at {address}"),
             None if self.is_direct() => "check the nodes with `synod status`".to_owned(),
             None if kubectl::has_cluster() => "check that the operator is running".to_owned(),
@@ -331,7 +331,7 @@ impl Target {
 
 impl Owner {
     fn configure(&self, builder: ClientBuilder) -> ClientBuilder {
-        match non_empty(self.application.as_ref()) {
+        match &self.application {
             Some(application) => builder.application(application),
             None => builder,
         }
@@ -339,7 +339,7 @@ impl Owner {
 
     /// Returns the application, or an empty string if none is set.
     pub(crate) fn application_name(&self) -> String {
-        non_empty(self.application.as_ref()).unwrap_or_default()
+        self.application.clone().unwrap_or_default()
     }
 }
 

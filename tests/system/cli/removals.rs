@@ -71,12 +71,21 @@ async fn multimap_warns_about_a_change_without_values() {
 }
 
 #[tokio::test]
-async fn empty_prefix_deletes_all_keys_with_a_warning() {
+async fn empty_argument_or_variable_deletes_nothing() {
     let synod = Synod::start(1, 1).await;
     prepare(&synod, "keyspace put k a 1; keyspace put k b 1").await;
     for line in ["keyspace delete k", "keyspace delete k a --all", "keyspace delete k --prefix a --all"] {
         assert_eq!(synod.run(&words(line)).await.code, 2, "{line}");
     }
     let output = synod.run(&["keyspace", "delete", "k", "--prefix", ""]).await;
-    assert!(output.code == 0 && output.err.ends_with("use --all\nremoved 2 keys\n"), "{output:?}");
+    assert!(output.code == 2 && output.err.contains("--prefix is empty"), "{output:?}");
+    for variable in
+        ["SYNOD_APPLICATION", "SYNOD_GROUP", "SYNOD_NAMESPACE", "SYNOD_CREDENTIALS", "SYNOD_TOKEN"]
+    {
+        let output =
+            synod.command(&words("keyspace delete k --all")).env(variable, "").output().await.unwrap();
+        let is_named = String::from_utf8_lossy(&output.stderr).contains(&format!("{variable} is empty"));
+        assert!(output.status.code() == Some(2) && is_named, "{output:?}");
+    }
+    assert_eq!(synod.json(&words("keyspace delete k --all")).await["removed"], 2);
 }

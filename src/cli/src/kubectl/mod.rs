@@ -15,7 +15,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use clap::Parser;
+use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use synod_client::ClientBuilder;
 use tokio::sync::OnceCell;
 
@@ -84,7 +84,7 @@ pub fn is_called() -> bool {
 /// Runs the command that the arguments of this process name.
 pub fn run() -> ExitCode {
     let Arguments { context, kubeconfig, namespace, operator_namespace, command } =
-        Arguments::parse_from(own_options_first(std::env::args_os()));
+        parse_words(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let local = command.first().filter(|command| LOCAL.iter().any(|local| local == command));
     if let Some(command) = local.map(|command| command.display()) {
         let message = format!("`{command}` does not run in a cluster: use `synod {command}` on this host");
@@ -102,6 +102,13 @@ pub fn run() -> ExitCode {
         synod.env("SYNOD_NAMESPACE", namespace).arg0("synod").args(command).exec()
     });
     Failure::new(Exit::FAULT, format!("cannot run the command: {error}")).report().into()
+}
+
+fn parse_words(words: impl Iterator<Item = OsString>) -> Result<Arguments, clap::Error> {
+    let mut plugin = Arguments::command();
+    let matches = plugin.try_get_matches_from_mut(own_options_first(words))?;
+    crate::syntax::reject_empty(&plugin, &matches)?;
+    Arguments::from_arg_matches(&matches)
 }
 
 /// Moves the options of the plugin to the front, so that they work in any position before `--`.
@@ -162,7 +169,17 @@ mod tests {
     use super::*;
 
     fn parse(line: &str) -> Arguments {
-        Arguments::try_parse_from(own_options_first(line.split(' ').map(OsString::from))).unwrap()
+        parse_words(line.split(' ').map(OsString::from)).unwrap()
+    }
+
+    #[test]
+    fn no_option_of_the_plugin_can_be_empty() {
+        for option in OWN_OPTIONS.into_iter().chain(["--namespace"]) {
+            let error =
+                parse_words(["k", option, "", "status"].into_iter().map(OsString::from)).err().unwrap();
+            assert!(error.to_string().contains(&format!("{option} is empty")), "{error}");
+        }
+        assert_eq!(parse("k value set motd ").command.last().unwrap(), "");
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The rules of the command line that all commands share. They are applied to the whole tree of commands, so that a new verb
 //! follows them, too.
 
+mod empty;
 mod examples;
 mod habits;
 #[cfg(test)]
@@ -12,6 +13,7 @@ use std::ffi::OsString;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use synod_client::PrimitiveKind;
 
+pub(crate) use self::empty::reject_empty;
 use crate::{input, progress};
 
 /// Verbs that mean the same, unless a type has both.
@@ -80,7 +82,9 @@ fn try_parse(program: &mut Command, arguments: Vec<OsString>) -> Result<ArgMatch
     {
         *word = "--version".into();
     }
-    program.try_get_matches_from_mut(&arguments).map_err(|error| habits::with_tip(error, program, &arguments))
+    let matches = program.try_get_matches_from_mut(&arguments);
+    let matches = matches.map_err(|error| habits::with_tip(error, program, &arguments))?;
+    reject_empty(program, &matches).map(|()| matches)
 }
 
 /// Moves the noun before the flags that only the nouns declare, as in `synod -n shop status`, and corrects its letter case.

@@ -195,3 +195,61 @@ fn habits_from_other_programs_get_the_answer_or_the_right_command() {
     }
     assert!(!error_of(&mut program, "queue push list").contains("tip"));
 }
+
+/// Calls `check` with each argument that takes a value, and the words that select its command.
+fn for_each_argument(command: &Command, path: &[&str], check: &mut impl FnMut(&[&str], &Arg)) {
+    command.get_arguments().filter(|arg| arg.get_action().takes_values()).for_each(|arg| check(path, arg));
+    for inner in command.get_subcommands() {
+        for_each_argument(inner, &[path, &[inner.get_name()]].concat(), check);
+    }
+}
+
+#[test]
+fn every_argument_rejects_an_empty_value_unless_it_is_data() {
+    let (mut allowed, mut rejected) = (std::collections::BTreeSet::new(), 0);
+    for_each_argument(&program(), &[], &mut |path, arg| {
+        // The argument alone, so that nothing else can be missing, and with a parser that takes anything.
+        let long = arg.get_long().map(|long| &*long.to_owned().leak());
+        let alone = long
+            .into_iter()
+            .fold(Arg::new(arg.get_id().clone()), Arg::long)
+            .action(arg.get_action().clone())
+            .required(arg.is_required_set());
+        let mut program = Command::new("synod").subcommand(Command::new("verb").arg(alone));
+        let word = arg.get_long().map(|long| format!("--{long}=")).unwrap_or_default();
+        match try_parse(&mut program, ["synod", "verb", &word].map(OsString::from).into()) {
+            Ok(_) => drop(
+                allowed.insert(format!("{word}{}", arg.get_long().map_or(arg.get_id().as_str(), |_| ""))),
+            ),
+            Err(error) => {
+                assert!(error.to_string().contains(" is empty: "), "{path:?}: {error}");
+                rejected += 1;
+            }
+        }
+    });
+    let data = "--error= --metadata= command element entry field fields item items key keys messages operations value values";
+    assert_eq!(Vec::from_iter(allowed).join(" "), data);
+    assert!(rejected > 500, "{rejected}");
+}
+
+#[test]
+fn empty_selection_is_rejected_and_empty_data_is_not() {
+    let mut program = program();
+    for (line, expected) in [
+        ("keyspace delete k --prefix ", "--prefix is empty"),
+        ("-a  map clear users", "--application is empty"),
+        ("map clear users -n ", "--namespace is empty"),
+        ("map list users --prefix=", "--prefix is empty"),
+        ("stream create-consumer s c --filter a --filter ", "--filter is empty"),
+        ("queue push jobs a --id ", "--id is empty"),
+        ("primitive ttl map users ", "KEY is empty"),
+        ("group delete ", "NAME is empty"),
+    ] {
+        let error = error_of(&mut program, line);
+        assert!(error.contains(expected), "{line}: {error}");
+    }
+    for line in ["map put users ada ", "queue push jobs a ", "map list users", "lock run l -- echo "] {
+        let words = ["synod"].into_iter().chain(line.split(' ')).map(OsString::from).collect();
+        try_parse(&mut program, words).unwrap();
+    }
+}

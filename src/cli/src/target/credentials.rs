@@ -63,7 +63,7 @@ impl Target {
     /// Returns the directory, if it applies. Its variable overrides the other variables, but no option.
     pub(super) fn credentials_dir(&self) -> Option<&Path> {
         let is_replaced = self.is_typed("addresses") || OTHERS.iter().any(|(id, _)| self.is_typed(id));
-        let dir = self.credentials.dir.as_deref().filter(|dir| !dir.is_empty());
+        let dir = self.credentials.dir.as_deref();
         dir.filter(|_| self.is_typed(ID) || !is_replaced).map(Path::new)
     }
 

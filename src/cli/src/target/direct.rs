@@ -97,7 +97,7 @@ impl Target {
             && self.credentials_dir().is_none()
             && config.is_none()
             && tls_dir.is_none()
-            && self.controller.as_ref().is_some_and(|it| !it.is_empty())
+            && self.controller.is_some()
             && std::env::var_os("SYNOD_ADDRESSES").is_some()
             && !options.any(|word| word.to_string_lossy().starts_with("--addresses"))
     }
@@ -111,7 +111,7 @@ impl Target {
             return Err(Failure::usage(problem.clone()));
         }
         let sources = [
-            (self.controller.as_ref().is_some_and(|it| !it.is_empty()), "--controller (SYNOD_CONTROLLER)"),
+            (self.controller.is_some(), "--controller (SYNOD_CONTROLLER)"),
             (self.direct.config.is_some(), "--config (SYNOD_CONFIG)"),
             (!self.direct.addresses.is_empty(), "--addresses (SYNOD_ADDRESSES)"),
         ];
