@@ -373,6 +373,9 @@ spec:
               stream:
                 description: Options of a `Stream`. Without this field, an existing stream keeps its options.
                 properties:
+                  discardOld:
+                    description: Whether to remove the oldest messages at a limit, even if consumers wait for them. Not with `rejectNew`. Requires feature level 6. Defaults to false.
+                    type: boolean
                   duplicateWindowMs:
                     default: 120000
                     description: Time in milliseconds in which a message ID prevents duplicates. 100 to 86400000. Defaults to 120000.
@@ -425,7 +428,7 @@ spec:
                     type: integer
                   rejectNew:
                     default: false
-                    description: Whether to reject new messages that exceed a limit, instead of removing the oldest ones. Defaults to false.
+                    description: Whether to reject new messages that exceed a limit, instead of removing the oldest ones. With the retention Interest or WorkQueue, a new limit rejects them unless `discardOld` is set. Defaults to false.
                     type: boolean
                   retention:
                     default: Limits

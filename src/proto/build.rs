@@ -58,8 +58,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         .field_attribute("Options.retention", "#[serde(serialize_with = \"crate::convert::retention\")]")
         .type_attribute("Eviction", serialize)
         .field_attribute("Eviction.policy", "#[serde(serialize_with = \"crate::options::policy\")]");
+    let unless_unset = "#[serde(skip_serializing_if = \"crate::options::is_unset\")]";
+    synod.field_attribute(".synod.stream.v1.Options.discard_old", unless_unset);
+    // Few commands have this field.
+    synod.boxed(".synod.primitive.v1.Command.expected_options");
     for field in ["max_rate", "rate_period_ms", "dead_max_age_ms"] {
-        let unless_unset = "#[serde(skip_serializing_if = \"crate::options::is_unset\")]";
         synod.field_attribute(format!(".synod.queue.v1.Options.{field}"), unless_unset);
     }
     for package in ETCD_PACKAGES {

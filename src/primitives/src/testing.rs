@@ -116,6 +116,7 @@ impl Machine {
             primitive: primitive.get(),
             first_use,
             guard: None,
+            expected_options: None,
             expected_version: None,
             operation: Some(operation),
         };

@@ -4,6 +4,7 @@ use serde::Serializer;
 
 use crate::primitive::v1::eviction::Policy;
 use crate::primitive::v1::options::OfType;
+use crate::stream::v1::{self as stream, Retention};
 
 impl OfType {
     /// Turns new options into those to store. They replace the `stored` ones, except for the rate and the maximum age of dead letters
@@ -16,6 +17,20 @@ impl OfType {
         new.rate_period_ms = new.rate_period_ms.or(old_period_ms).filter(|ms| *ms > 0);
         new.dead_max_age_ms = new.dead_max_age_ms.or(old.dead_max_age_ms).filter(|ms| *ms > 0);
     }
+
+    /// Lets a stream whose messages wait for consumers reject new ones at its limit, unless the options choose otherwise. A stream
+    /// that was `stored` with a limit and without a choice keeps discarding, because programs and manifests repeat their options.
+    pub fn protect_unread(&mut self, stored: Option<&Self>) {
+        let Self::Stream(new) = self else { return };
+        let already_discards = matches!(stored, Some(Self::Stream(stored)) if discards_unasked(stored));
+        new.reject_new |= discards_unasked(new) && !already_discards;
+    }
+}
+
+/// Whether a limit would remove messages that wait for consumers, although the options do not ask for that.
+fn discards_unasked(options: &stream::Options) -> bool {
+    let has_limit = options.max_messages > 0 || options.max_bytes > 0 || options.max_messages_per_subject > 0;
+    has_limit && options.retention() != Retention::Limits && !options.reject_new && !options.discard_old
 }
 
 impl Policy {

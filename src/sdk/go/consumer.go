@@ -104,6 +104,8 @@ type ConsumerInfo struct {
 	NextSequence uint64
 	// Pending counts the messages that are not acknowledged, and Waiting the requests that wait for one.
 	Pending, Waiting int
+	// Expired counts the lost messages: a limit has removed them before their delivery, or they were removed while pending.
+	Expired uint64
 }
 
 // Consumers lists the consumers in the order of their names.
@@ -124,7 +126,7 @@ func (s *Stream[V]) Consumers(ctx context.Context) iter.Seq2[ConsumerInfo, error
 		if w.GetStartTimeMs() != 0 {
 			config.StartTime = time.UnixMilli(int64(w.GetStartTimeMs()))
 		}
-		return ConsumerInfo{c.Name, config, c.NextSequence, int(c.Pending), int(c.Waiting)}
+		return ConsumerInfo{c.Name, config, c.NextSequence, int(c.Pending), int(c.Waiting), c.GetOutcomes().GetExpired()}
 	})
 }
 

@@ -3,6 +3,7 @@ package synod_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -64,6 +65,7 @@ func TestUndecodableMessagesAreNotLost(t *testing.T) {
 	values, err := numbers.Pop(ctx, synod.Count(3))
 	var rejected *synod.DecodeError
 	expect.True(errors.As(err, &rejected), err)
+	expect.True(!strings.Contains(err.Error(), `"x"`), err)
 	expect.Equal([]any{values, rejected.Data}, []any{"[1]", [][]byte{[]byte("x"), []byte("y")}})
 	messages := expect.Must(numbers.Consume(ctx))
 	expect.Is(expect.Err(messages.Next()), synod.ErrInvalid)
@@ -211,4 +213,19 @@ func TestSubscriptionExtendsWaitingMessages(t *testing.T) {
 	expect.Equal(expect.Must(queue.Receive(ctx, synod.Wait(expect.Patience), synod.Count(2)))[0].Value, "a")
 	expect.Equal(expect.Must(queue.Receive(ctx, synod.Wait(time.Second))), "[]")
 	expect.OK(expect.Must(messages.Next()).Ack(ctx))
+}
+
+func TestFullWorkQueueRejectsUnlessItDiscardsAndCounts(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	stream := synod.StreamOf(client, "s", synod.Text)
+	config := synod.StreamConfig{Retention: synod.RetainAsWorkQueue, MaxMessages: 1}
+	expect.OK(stream.Configure(ctx, config))
+	consumer := expect.Must(stream.CreateConsumer(ctx, "c", synod.ConsumerConfig{}))
+	expect.Must(stream.Publish(ctx, "a", "1"))
+	expect.Is(expect.Err(stream.Publish(ctx, "a", "2")), synod.ErrResourceExhausted)
+	config.DiscardOld = true
+	expect.OK(stream.Configure(ctx, config))
+	expect.Must(stream.Publish(ctx, "a", "3"))
+	expect.Equal(expect.Must(consumer.Info(ctx)).Expired, uint64(1))
 }

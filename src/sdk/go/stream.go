@@ -37,8 +37,11 @@ type StreamConfig struct {
 	Retention                                                                   Retention
 	MaxMessages, MaxBytes, MaxMessagesPerSubject, MaxMessageBytes, MaxConsumers uint64
 	MaxAge                                                                      time.Duration
-	// RejectNew rejects messages that exceed a limit, instead of removing the oldest ones.
+	// RejectNew rejects messages that exceed a limit, instead of removing the oldest ones. That is the default of a new
+	// limit unless the retention is [RetainUntilLimits].
 	RejectNew bool
+	// DiscardOld removes the oldest messages at a limit, even if consumers wait for them. It requires feature level 6.
+	DiscardOld bool
 	// DuplicateWindow is how long a message ID prevents duplicates. Defaults to 2 minutes.
 	DuplicateWindow time.Duration
 }
@@ -57,7 +60,7 @@ func (s *Stream[V]) Configure(ctx context.Context, c StreamConfig) error {
 	return o.setOptions(&commandpb.Options{OfType: &commandpb.Options_Stream{Stream: &streampb.Options{
 		Subjects: c.Subjects, Retention: streampb.Retention(c.Retention), MaxMessages: c.MaxMessages, MaxBytes: c.MaxBytes,
 		MaxMessagesPerSubject: c.MaxMessagesPerSubject, MaxMessageBytes: c.MaxMessageBytes, MaxConsumers: c.MaxConsumers,
-		MaxAgeMs: o.millis("MaxAge", c.MaxAge), RejectNew: c.RejectNew,
+		MaxAgeMs: o.millis("MaxAge", c.MaxAge), RejectNew: c.RejectNew, DiscardOld: c.DiscardOld,
 		DuplicateWindowMs: o.millis("DuplicateWindow", c.DuplicateWindow),
 	}}})
 }
@@ -68,7 +71,7 @@ func (s *Stream[V]) Config(ctx context.Context) (StreamConfig, error) {
 	w := options.GetStream()
 	return StreamConfig{
 		w.GetSubjects(), Retention(w.GetRetention()), w.GetMaxMessages(), w.GetMaxBytes(), w.GetMaxMessagesPerSubject(),
-		w.GetMaxMessageBytes(), w.GetMaxConsumers(), duration(w.GetMaxAgeMs()), w.GetRejectNew(),
+		w.GetMaxMessageBytes(), w.GetMaxConsumers(), duration(w.GetMaxAgeMs()), w.GetRejectNew(), w.GetDiscardOld(),
 		duration(w.GetDuplicateWindowMs()),
 	}, err
 }

@@ -168,7 +168,7 @@ features! {
         CheckedCounters,
         /// An undo translates times, and evicts no entry, ends no follower and outdates no token.
         HarmlessUndo,
-        /// A stream keeps the messages that wait for consumers, or counts those that it discards.
+        /// A new limit of a stream keeps the messages that wait for consumers. A consumer counts the messages that limits remove unread.
         UnreadMessages,
         /// A change of options can require that the stored options are those that the caller has read.
         ExpectedOptions,

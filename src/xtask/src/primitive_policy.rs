@@ -37,8 +37,8 @@ pub(crate) fn render() -> String {
 mod tests {
     use super::*;
 
-    /// Options that only reject writes, or that cannot change after the first one.
-    const HARMLESS: &str = "capacity compression decayPercent depth duplicateWindowMs errorsPerMillion history k limit \
+    /// Options that only reject writes, that cannot change after the first one, or that remove data only with a limit.
+    const HARMLESS: &str = "capacity compression decayPercent depth discardOld duplicateWindowMs errorsPerMillion history k limit \
                             maxConsumers maxDeliveries maxLen maxMessageBytes precision rejectNew subjects width";
 
     #[test]

@@ -106,6 +106,7 @@ fn command(primitive: PrimitiveId, operation: Operation) -> Command {
         primitive: primitive.get(),
         first_use,
         guard: None,
+        expected_options: None,
         expected_version: None,
         operation: Some(operation),
     }

@@ -230,9 +230,15 @@ pub struct StreamOptions {
     #[schemars(range(min = 1, max = 1000))]
     pub max_consumers: u64,
 
-    /// Whether to reject new messages that exceed a limit, instead of removing the oldest ones. Defaults to false.
+    /// Whether to reject new messages that exceed a limit, instead of removing the oldest ones. With the retention Interest or
+    /// WorkQueue, a new limit rejects them unless `discardOld` is set. Defaults to false.
     #[serde(default)]
     pub reject_new: bool,
+
+    /// Whether to remove the oldest messages at a limit, even if consumers wait for them. Not with `rejectNew`. Requires
+    /// feature level 6. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub discard_old: bool,
 
     /// Time in milliseconds in which a message ID prevents duplicates. 100 to 86400000. Defaults to 120000.
     #[serde(default = "two_minutes")]

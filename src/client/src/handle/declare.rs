@@ -82,6 +82,15 @@ macro_rules! handle {
                 self.handle.stored_options().await
             }
 
+            /// Lets `configure` through this handle fail with [`ErrorCode::Conflict`](synod_types::ErrorCode::Conflict) unless the
+            /// primitive still has these [stored options](Self::stored_options). Below feature level 6, they are not checked.
+            #[must_use]
+            pub fn if_options(mut self, stored: Option<$crate::controller::Options>) -> Self {
+                let expected = synod_proto::primitive::v1::ExpectedOptions { primitive: stored, consumer: None };
+                self.handle = self.handle.expecting_options(Some(expected));
+                self
+            }
+
             /// Creates the primitive if it does not exist, until it is deleted.
             ///
             /// Optional: the first write does this too. A lock, election or value that was created by a write

@@ -16,6 +16,7 @@
 
 pub(crate) mod declare;
 pub(crate) mod fences;
+mod options;
 pub(crate) mod propagation;
 pub(crate) mod spans;
 pub(crate) mod transactions;
@@ -27,10 +28,9 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use prost::Message;
 use synod_proto::primitive::v1::command::Operation as Write;
-use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::scan::Operation as List;
-use synod_proto::primitive::v1::{self as wire, Create, CreateResponse, Describe, DescribeResponse, Options};
+use synod_proto::primitive::v1::{self as wire, Create, CreateResponse, Describe, DescribeResponse};
 use synod_transactions::{ignore_undecided, ignore_undecided_in_scan, locks_of_query, locks_of_scan};
 use synod_types::{ErrorCode, Index, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, PrimitiveName};
 use tracing::Instrument as _;
@@ -63,6 +63,8 @@ pub(crate) struct Handle {
     pub(crate) guard: Option<Arc<fences::Token>>,
     /// The version that writes expect.
     pub(crate) if_version: Option<u64>,
+    /// The options that a change of options expects.
+    pub(crate) expected_options: Option<Arc<wire::ExpectedOptions>>,
 }
 
 /// The result of a write.
@@ -94,6 +96,7 @@ impl Handle {
             timeout,
             guard: None,
             if_version: None,
+            expected_options: None,
         }
     }
 
@@ -328,22 +331,6 @@ impl Handle {
         self.ensure_on_name_partition(deadline).await
     }
 
-    /// Creates the primitive with options on every partition that can store it, or changes the options of an existing one.
-    pub(crate) async fn configure(&self, options: OfType) -> Result<()> {
-        let deadline = self.begin().await?;
-        self.check(deadline).await?;
-        let create = Create { options: Some(Options { of_type: Some(options) }), ..self.create() };
-        let name_partition = self.name_partition();
-        self.create_on(&*self.group.partition(name_partition)?, create.clone(), deadline).await?;
-        self.group.set_known(self.id, true);
-        let others = self.group.partition_ids().filter(|id| self.kind.is_keyed() && *id != name_partition);
-        let create_on = |partition| {
-            let create = create.clone();
-            async move { self.create_on(&*self.group.partition(partition)?, create, deadline).await }
-        };
-        try_join_all(others.map(create_on)).await.map(drop)
-    }
-
     /// Checks on the name partition that the name does not belong to another primitive type, and that the primitive
     /// exists if it must.
     pub(crate) async fn check(&self, deadline: Monotonic) -> Result<()> {
@@ -418,8 +405,15 @@ impl Handle {
     fn command(&self, operation: Write, first_use: Option<Create>) -> Bytes {
         let (primitive, guard) = (self.id.get(), self.guard.as_ref().map(|token| token.guard));
         let expected_version = self.if_version.filter(|_| operation.kind().is_some());
-        let command =
-            wire::Command { primitive, first_use, guard, expected_version, operation: Some(operation) };
+        let expected_options = self.expected_options_of(&operation);
+        let command = wire::Command {
+            primitive,
+            first_use,
+            guard,
+            expected_version,
+            expected_options,
+            operation: Some(operation),
+        };
         command.encode_to_vec().into()
     }
 

@@ -41,7 +41,8 @@ pub struct DeliveryCounts {
     pub failed: u64,
     /// Deliveries that no client has ended in time.
     pub timed_out: u64,
-    /// Messages whose TTL has ended. For a consumer: pending messages that the stream has removed.
+    /// Messages whose TTL has ended. For a consumer: messages that the stream has removed while they were pending, or because
+    /// of a limit before their delivery.
     pub expired: u64,
     /// Messages that have become dead letters.
     pub dead: u64,

@@ -75,6 +75,7 @@ fn stream_options(options: &StreamOptions) -> stream::v1::Options {
         max_message_bytes: options.max_message_bytes,
         max_consumers: options.max_consumers,
         reject_new: options.reject_new,
+        discard_old: options.discard_old,
         duplicate_window_ms: options.duplicate_window_ms,
     }
 }

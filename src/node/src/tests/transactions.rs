@@ -41,6 +41,7 @@ fn write(operation: Write) -> request::Body {
         primitive: map_id(),
         first_use: None,
         guard: None,
+        expected_options: None,
         expected_version: None,
         operation: Some(operation),
     };

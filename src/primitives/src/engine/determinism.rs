@@ -86,6 +86,7 @@ fn command(samples: &Samples, index: u64, input: &Input) -> Command {
         primitive: primitive.get(),
         first_use: (action % 2 == 0).then_some(create),
         guard: None,
+        expected_options: None,
         expected_version: (*action >= 38).then_some(0),
         operation,
     }

@@ -226,6 +226,7 @@ mod tests {
             first_use: Some(create),
             guard: Some(FenceGuard { lock, fence }),
             expected_version: None,
+            expected_options: None,
             operation: Some(operation),
         };
         machine.apply_encoded(command).map(drop).map_err(|error| error.code())

@@ -8,6 +8,7 @@ mod fence_window;
 pub(crate) mod fences;
 pub(crate) mod leases;
 pub(crate) mod moves;
+pub(crate) mod option_changes;
 pub(crate) mod options;
 pub(crate) mod outcomes;
 pub(crate) mod sketch;

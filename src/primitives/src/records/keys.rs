@@ -55,7 +55,7 @@
 //! | indexed-map | `Header` | none | {contents, last index, entries} |
 //! | queue | `Header` | none, while in use | {contents, messages at the front and at the end, ready, delayed, received, dead, waiting, version, postponed, retrying, duplicate windows, time ms of the first write at feature level 4, `DeliveryCounts`?, controls?, separation?}; see `queue/controls.rs` and `queue/suspects.rs` |
 //! | queue | `Queue` | index(8) | {request ID, session, count, visibility ms, maximum of deliveries, timer of the wait, whether from the end, fence guard?, worker} |
-//! | stream | `Header` | none, while in use | {contents, last sequence, messages, bytes, subjects, consumers, waiting, timers, first unchecked sequence, contents of the messages, removals, timer of the cleanup?, log time ms of the last restore} |
+//! | stream | `Header` | none, while in use | {contents, last sequence, messages, bytes, subjects, consumers, waiting, timers, first unchecked sequence, contents of the messages, removals, timer of the cleanup?, log time ms of the last restore, sequence that all consumers have passed} |
 //! | stream | `Item` | none | `synod.stream.v1.Options` |
 //! | stream | `Queue` | consumer(8) index(8) | as of a queue, with the name of the consumer |
 //! | queue, stream | `Request` | request ID | subkey of `Queue` |

@@ -39,7 +39,7 @@ const LEVEL_5: [&str; 5] =
     ["map_expire", "map_put_keep_ttl", "map_update_keep_ttl", "queue_set_paused", "queue_add_windows"];
 
 /// The fields that feature level 6 has added to commands and options, by the full name of their message.
-const LEVEL_6: &[(&str, i32)] = &[];
+const LEVEL_6: &[(&str, i32)] = &[(".synod.stream.v1.Options", 11)];
 
 fn needs_level_4(message: &str, field: i32) -> bool {
     LEVEL_4.iter().any(|(name, first)| *name == message && field >= *first)

@@ -101,6 +101,8 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::QueueControls, "a maximum rate", &[4, 2, 4, 1100, 5]),
     Addition::field(Feature::QueueControls, "a maximum age of dead letters", &[4, 2, 4, 1100, 6]),
     Addition::field(Feature::WindowImport, "an import of duplicate windows", &[4, 1115]),
+    Addition::field(Feature::UnreadMessages, "the option to discard old messages", &[4, 2, 4, 1400, 11]),
+    Addition::field(Feature::ExpectedOptions, "a conditional change of options", &[4, 20]),
 ];
 
 /// Something that a feature level added to the log.

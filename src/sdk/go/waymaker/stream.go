@@ -26,8 +26,11 @@ type StreamConfig struct {
 	MaxMsgs, MaxBytes, MaxMsgsPerSubject int64           `json:",omitempty"`
 	MaxMsgSize, MaxConsumers             int64           `json:",omitempty"`
 	MaxAge                               time.Duration   `json:",omitempty"`
-	// DiscardNew rejects messages that exceed a limit, instead of removing the oldest ones.
+	// DiscardNew rejects messages that exceed a limit, instead of removing the oldest ones. That is the default
+	// unless the retention is [RetentionLimits].
 	DiscardNew bool `json:",omitempty"`
+	// DiscardOld removes the oldest messages at a limit, even if consumers wait for them.
+	DiscardOld bool `json:",omitempty"`
 	// DuplicateWindow is how long a message ID prevents duplicates. Defaults to 2 minutes.
 	DuplicateWindow time.Duration `json:",omitempty"`
 }
@@ -43,6 +46,7 @@ func (c StreamConfig) configure(ctx context.Context, client *synod.Client, name 
 		Subjects: c.Subjects, Retention: c.Retention, MaxMessages: limit(c.MaxMsgs), MaxBytes: limit(c.MaxBytes),
 		MaxMessagesPerSubject: limit(c.MaxMsgsPerSubject), MaxMessageBytes: limit(c.MaxMsgSize),
 		MaxConsumers: limit(c.MaxConsumers), MaxAge: max(c.MaxAge, 0), RejectNew: c.DiscardNew, DuplicateWindow: c.DuplicateWindow,
+		DiscardOld: c.DiscardOld,
 	})
 }
 

@@ -335,6 +335,7 @@ def test_sketches(synod_client: Client) -> None:
         ("semaphore", synod.SemaphoreOptions(limit=2)),
         ("keyspace", synod.KeyspaceOptions(history=5, max_age=60)),
         ("stream", synod.StreamOptions(subjects=("a.>",), retention="work_queue", max_age=60, reject_new=True)),
+        ("stream", synod.StreamOptions(retention="interest", max_messages=5, discard_old=True)),
         ("bloom", synod.BloomOptions(capacity=100, errors_per_million=10)),
         ("hyperloglog", synod.HyperLogLogOptions(precision=10)),
         ("count_min", synod.CountMinOptions(width=10, depth=2)),

@@ -346,6 +346,7 @@ scenario("every type with options returns them", async (client) => {
     check(client.semaphore("h"), { limit: 5 }),
     check(client.keyspace("i"), { history: 5 }),
     check(client.stream("j"), { subjects: ["a.>"], retention: "workQueue", rejectNew: true }),
+    check(client.stream("discarding"), { retention: "interest", maxMessages: 5, discardOld: true }),
     check(client.bloom("k"), { capacity: 5, errorsPerMillion: 5 }),
     check(client.hyperloglog("l"), { precision: 10 }),
     check(client.countMin("m"), { width: 5, depth: 5 }),

@@ -28,7 +28,14 @@ impl ClientRequest {
                 let first_use = (!kind.is_keyed()).then(|| creation(kind, name));
                 let operation = Some(operation);
                 let expected_version = (profile(kind).has_versions && random.one_in(8)).then_some(0);
-                Self::Command(Command { primitive, first_use, guard: None, expected_version, operation })
+                Self::Command(Command {
+                    primitive,
+                    first_use,
+                    guard: None,
+                    expected_version,
+                    expected_options: None,
+                    operation,
+                })
             }
             Draft::Query(operation) => {
                 let query = Query { primitive, operation: Some(operation), ..Default::default() };

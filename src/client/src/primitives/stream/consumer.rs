@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, TryStreamExt as _};
+use synod_proto::primitive::v1::ExpectedOptions;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_proto::primitive::v1::query::Operation as Read;
@@ -33,16 +34,24 @@ pub struct CreateConsumer {
     handle: Handle,
     name: String,
     options: ConsumerOptions,
+    expected: Option<ExpectedOptions>,
 }
 
 impl CreateConsumer {
     pub(super) fn new(handle: Handle, name: String) -> Self {
-        Self { handle, name, options: ConsumerOptions::default() }
+        Self { handle, name, options: ConsumerOptions::default(), expected: None }
     }
 
     /// Sets all options.
     pub fn options(mut self, options: ConsumerOptions) -> Self {
         self.options = options;
+        self
+    }
+
+    /// Fails with [`ErrorCode::Conflict`] unless the consumer has these options, or with `None` does not exist. Below feature
+    /// level 6, they are not checked.
+    pub fn if_options(mut self, stored: Option<ConsumerOptions>) -> Self {
+        self.expected = Some(ExpectedOptions { primitive: None, consumer: stored.map(Into::into) });
         self
     }
 
@@ -89,11 +98,10 @@ impl IntoFuture for CreateConsumer {
 
     fn into_future(self) -> Self::IntoFuture {
         async move {
-            let Self { handle, name, options } = self;
+            let Self { handle, name, options, expected } = self;
             let (name_sent, options) = (name.clone(), Some(options.into()));
             let request = wire::CreateConsumerRequest { primitive: None, name: name_sent, options };
-            let create = Write::StreamCreateConsumer(request);
-            handle.write::<wire::CreateConsumerResponse>(handle.name_partition(), create).await?;
+            handle.expecting_options(expected).create_consumer(request).await?;
             Ok(Consumer::new(handle, name))
         }
         .boxed()

@@ -26,8 +26,11 @@ pub struct Options {
     pub max_message_bytes: Option<u64>,
     /// Maximum number of consumers, up to 1,000 [default: 1,000].
     pub max_consumers: Option<u64>,
-    /// Reject new messages that exceed a limit, instead of removing the oldest ones.
+    /// Reject new messages that exceed a limit, instead of removing the oldest ones. That is the default of a new limit unless the
+    /// retention is [`Retention::Limits`].
     pub reject_new: bool,
+    /// Remove the oldest messages at a limit, even if consumers wait for them. Requires feature level 6.
+    pub discard_old: bool,
     /// How long a message ID prevents duplicates: 100 milliseconds to 24 hours [default: 2 minutes].
     pub duplicate_window: Option<Duration>,
 }
@@ -44,6 +47,7 @@ impl From<Options> for wire::Options {
             max_message_bytes: options.max_message_bytes.unwrap_or(0),
             max_consumers: options.max_consumers.unwrap_or(0),
             reject_new: options.reject_new,
+            discard_old: options.discard_old,
             duplicate_window_ms: options.duplicate_window.map_or(0, millis),
         }
     }

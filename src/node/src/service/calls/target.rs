@@ -398,7 +398,14 @@ impl Target {
         let first_use = (!self.existing && !self.is_keyed()).then(|| self.description());
         let (primitive, guard) = (self.primitive.get(), self.guard.as_ref().map(|(guard, _)| *guard));
         let expected_version = self.if_version.filter(|_| operation.kind().is_some());
-        let command = Command { primitive, first_use, guard, expected_version, operation: Some(operation) };
+        let command = Command {
+            primitive,
+            first_use,
+            guard,
+            expected_version,
+            expected_options: None,
+            operation: Some(operation),
+        };
         command.encode_to_vec().into()
     }
 

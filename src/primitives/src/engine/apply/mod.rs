@@ -19,7 +19,7 @@ use crate::engine::{metered, ownership, quota, registry, timers};
 use crate::features::cache::Cache;
 use crate::features::transfers::{TRANSFERS, Transfers};
 use crate::features::undo::{UNDOS, Undos};
-use crate::features::{cache, fences, moves, versions};
+use crate::features::{cache, fences, moves, option_changes, versions};
 use crate::kinds::map;
 use crate::records::keys::{self, Timer};
 use crate::records::{contents, purge};
@@ -128,7 +128,14 @@ fn dispatch(
     command: &mut Command,
     changes: &mut Vec<Change>,
 ) -> Outcome<Bytes> {
-    let Command { primitive, ref first_use, guard, expected_version, ref mut operation } = *command;
+    let Command {
+        primitive,
+        ref first_use,
+        guard,
+        expected_version,
+        ref expected_options,
+        ref mut operation,
+    } = *command;
     let (primitive, first_use) = (PrimitiveId(primitive), first_use.as_ref());
     if let Some(Operation::ConfirmFence(request)) = operation.as_ref() {
         return fences::confirm(store, &environment, primitive, guard, request).map(|()| Bytes::new());
@@ -139,6 +146,9 @@ fn dispatch(
     let mut expected = None;
     if let (Some(version), Some(operation)) = (expected_version, operation.as_ref()) {
         expected = versions::check(&View::new(&*store, environment, primitive), operation, version)?;
+    }
+    if let (Some(options), Some(operation)) = (expected_options, operation.as_ref()) {
+        option_changes::check(&View::new(&*store, environment, primitive), operation, options)?;
     }
     let response = match operation.take().ok_or_else(not_supported)? {
         // With `first_use`, the permission for any application would allow it.
@@ -153,7 +163,8 @@ fn dispatch(
             let queue = (primitive, PrimitiveKind::Queue);
             Transfers { store, environment, changes }.step(queue, (first_use.cloned(), guard), request)
         }
-        Operation::Create(create) => {
+        Operation::Create(mut create) => {
+            option_changes::add_defaults(&View::new(&*store, environment, primitive), &mut create)?;
             let created =
                 registry::create(store, &environment, primitive, create, Lifetime::UntilDeleted, changes)?;
             if let Some(guard) = guard {

@@ -137,6 +137,7 @@ fn first_use_with_options_is_rejected_and_leaves_nothing() {
         primitive: primitive.get(),
         first_use: Some(Create { options: Some(Options { of_type }), ..create }),
         guard: None,
+        expected_options: None,
         expected_version: None,
         operation: Some(Operation::StreamPublish(publish)),
     };

@@ -151,6 +151,7 @@ fn write(machine: &mut Machine, kind: Kind, expected: u64) -> Result<u64, ErrorC
         primitive: id.get(),
         first_use: Some(create),
         guard: None,
+        expected_options: None,
         expected_version: Some(expected),
         operation,
     };

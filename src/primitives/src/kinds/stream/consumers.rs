@@ -9,7 +9,7 @@ use synod_types::internal::Feature;
 use synod_types::{ErrorCode, LogTime};
 
 use super::limits::{self, LONGEST_MS, or};
-use super::record::{self, Consumer};
+use super::record::{self, Consumer, Header};
 use super::transition::Transition;
 use super::{EXPIRY, delivery, envelope, subject, timer_of};
 use crate::engine::apply::Apply;
@@ -115,6 +115,13 @@ pub(super) fn named(contents: &View<'_>, name: &str) -> Outcome<Consumer> {
     contents.read(Record::Consumer, name.as_bytes(), "consumer")?.ok_or_else(missing)
 }
 
+/// The options of a consumer of a stream, if it exists.
+pub(crate) fn options_of_consumer(view: &View<'_>, name: &str) -> Outcome<Option<ConsumerOptions>> {
+    let contents = view.within(Header::read(view)?.contents);
+    let found: Option<Consumer> = contents.read(Record::Consumer, name.as_bytes(), "consumer")?;
+    Ok(found.map(|consumer| consumer.options))
+}
+
 impl Transition<'_, '_> {
     pub(super) fn find_consumer(&self, name: &str) -> Outcome<Option<Consumer>> {
         self.view().read(Record::Consumer, name.as_bytes(), "consumer")
@@ -150,6 +157,7 @@ impl Transition<'_, '_> {
             },
         }
         self.header.consumers += 1;
+        self.header.passed = self.header.passed.min(next_sequence);
         // The list of consumers is outdated.
         self.interests = None;
         let number = self.context.environment.index.get();

@@ -9,7 +9,7 @@ use synod_proto::stream::v1::Retention;
 
 use super::record::Consumer;
 use super::transition::Transition;
-use super::{envelope, limits, subject};
+use super::{envelope, subject};
 use crate::engine::context::{Outcome, decode};
 use crate::records::keys::{self, Record};
 
@@ -56,10 +56,7 @@ impl Transition<'_, '_> {
         if !self.context.is_exhausted() {
             return self.is_needed(subject, sequence, except);
         }
-        self.header.unchecked = limits::or(self.header.unchecked, sequence).min(sequence);
-        self.header.removal =
-            self.reset_timer(self.header.removal, Some(self.context.now()), limits::REMOVAL)?;
-        Ok(true)
+        self.check_later(sequence).map(|()| true)
     }
 
     /// Records that a consumer has delivered a message, and waits for its acknowledgment.

@@ -49,6 +49,11 @@ pub(super) fn configure(context: &mut Context<'_>, options: &Options) -> Outcome
         let message = format!("unknown retention {}", options.retention);
         return Err(Failure::rejected(ErrorCode::Invalid, message));
     }
+    if options.reject_new && options.discard_old {
+        let message =
+            "a full stream cannot both reject new messages and discard old ones: set only one option";
+        return Err(Failure::rejected(ErrorCode::Invalid, message));
+    }
     let mut transition = Transition::start(context)?;
     if options.retention != transition.options.retention && transition.header.is_used() {
         let message =
@@ -112,7 +117,10 @@ impl Transition<'_, '_> {
                 break;
             }
             let Some(first) = record::next_of(&view, subject, 0)? else { break };
-            self.remove(first)?;
+            if self.might_be_unread(first) && self.context.is_exhausted() {
+                return self.check_later(first);
+            }
+            self.discard(first)?;
         }
         Ok(())
     }
@@ -141,7 +149,7 @@ impl Transition<'_, '_> {
             }
             let Some(first) = envelope::next(&self.log_view(), 0)? else { break };
             let found = envelope::get_again(&self.log_view(), first)?;
-            self.remove_found(found)?;
+            self.discard_found(found)?;
         }
         let expires =
             self.options.max_age_ms > 0 && self.header.removal.is_none() && self.header.messages > 0;
@@ -168,10 +176,17 @@ impl Transition<'_, '_> {
                 break;
             }
             left -= 1;
-            self.remove(first.sequence)?;
+            self.discard(first.sequence)?;
         }
         let timer = self.header.removal.take();
         self.header.removal = self.reset_timer(timer, next, REMOVAL)?;
+        Ok(())
+    }
+
+    /// Lets a timer check whether the messages from a sequence number on are superfluous.
+    pub(super) fn check_later(&mut self, sequence: u64) -> Outcome<()> {
+        self.header.unchecked = or(self.header.unchecked, sequence).min(sequence);
+        self.header.removal = self.reset_timer(self.header.removal, Some(self.context.now()), REMOVAL)?;
         Ok(())
     }
 
@@ -185,10 +200,11 @@ impl Transition<'_, '_> {
         let max = self.options.max_messages_per_subject;
         let is_limited = max > 0 && !self.options.reject_new;
         let count = if is_limited { record::last_of(&view, &message.subject)? } else { None };
-        let is_superfluous = count.is_some_and(|(_, count)| count > max)
-            || (self.options.retention() == Retention::Interest
-                && !self.is_needed(&message.subject, message.sequence, 0)?);
-        if is_superfluous {
+        if count.is_some_and(|(_, count)| count > max) {
+            self.discard(message.sequence)?;
+        } else if self.options.retention() == Retention::Interest
+            && !self.is_needed(&message.subject, message.sequence, 0)?
+        {
             self.remove(message.sequence)?;
         }
         self.header.unchecked = message.sequence + 1;

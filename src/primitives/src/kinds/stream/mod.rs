@@ -27,6 +27,7 @@ mod fetch;
 mod files;
 mod interest;
 mod limits;
+mod losses;
 mod pending;
 mod publish;
 mod purge;
@@ -53,6 +54,7 @@ use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::stream::v1::Event;
 use synod_proto::stream::v1::event::{Deleted, Event as EventKind};
 
+pub(crate) use self::consumers::options_of_consumer;
 use self::record::Consumer;
 pub(crate) use self::recovery::skip_sequences;
 pub(crate) use self::suspects::excuse_running;

@@ -57,6 +57,9 @@ pub(super) struct Header {
     /// The deliveries until this log time were made before a restore or an undo.
     #[prost(uint64, tag = "16")]
     pub(super) restored_ms: u64,
+    /// All consumers have passed the messages before this one. It rises only when a limit removes a message.
+    #[prost(uint64, tag = "20")]
+    pub(super) passed: u64,
 }
 
 /// A stored message. It can also be read as a [`Message`], whose tags it has.

@@ -4,6 +4,7 @@ use synod_proto::stream::v1::{Message, Options, Retention};
 
 use super::envelope::{self, Envelope};
 use super::interest::Interests;
+use super::losses::Reader;
 use super::record::{self, Consumer, Header, OfSubject, Stored, of_subject};
 use crate::engine::context::{Context, Outcome, View};
 use crate::engine::meter::Meter;
@@ -25,6 +26,8 @@ pub(super) struct Transition<'c, 'a> {
     pub(super) budget: usize,
     /// The consumers, if they were needed.
     pub(super) interests: Option<Interests>,
+    /// The consumers, if a limit has removed a message that might be unread.
+    pub(super) readers: Option<Vec<Reader>>,
     /// Whether pending messages must be forgotten at the end.
     pub(super) needs_cleanup: bool,
     /// The number of a consumer whose waiting requests can get nothing now, because of its suspects.
@@ -51,12 +54,14 @@ impl<'c, 'a> Transition<'c, 'a> {
             options,
             budget: BUDGET,
             interests: None,
+            readers: None,
             needs_cleanup: false,
             stalled: None,
         })
     }
 
     pub(super) fn finish(mut self) -> Outcome<()> {
+        self.save_losses()?;
         if self.needs_cleanup {
             self.clean_up()?;
         }

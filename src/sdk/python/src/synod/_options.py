@@ -66,7 +66,12 @@ class KeyspaceOptions:
 
 @dataclass(frozen=True, kw_only=True)
 class StreamOptions:
-    """Options of a stream. At a limit, it removes its oldest messages, or with `reject_new` rejects new ones."""
+    """Options of a stream.
+
+    Attributes:
+        reject_new: Reject new messages at a limit. That is the default of a new limit unless the retention is "limits".
+        discard_old: Remove the oldest messages at a limit, even if consumers wait for them. Requires feature level 6.
+    """
 
     subjects: Sequence[str] = ()
     retention: Literal["limits", "interest", "work_queue"] = "limits"
@@ -77,6 +82,7 @@ class StreamOptions:
     max_message_bytes: int | None = None
     max_consumers: int | None = None
     reject_new: bool = False
+    discard_old: bool = False
     duplicate_window: Duration | None = None
 
 

@@ -151,7 +151,10 @@ class QueueSummary:
 
 @dataclass(frozen=True, slots=True)
 class DeliveryCounts:
-    """How the deliveries of a queue or consumer have ended. `expired` and `dead` count messages."""
+    """How the deliveries of a queue or consumer have ended. `expired` and `dead` count messages.
+
+    For a consumer, `expired` includes the messages that a limit of the stream has removed before their delivery.
+    """
 
     succeeded: int = 0
     failed: int = 0

@@ -8,7 +8,10 @@ import { count, type Init, invalid, present } from "../protocol/messages.js";
 /** Where a message is. A `delayed` one was postponed, and a `retrying` one has failed. */
 export type JobState = "ready" | "delayed" | "running" | "retrying" | "dead";
 
-/** How the deliveries of a queue or consumer have ended. `expired` and `dead` count messages. */
+/**
+ * How the deliveries of a queue or consumer have ended. `expired` and `dead` count messages. For a consumer, `expired`
+ * includes those that a limit of the stream has removed before their delivery.
+ */
 export type DeliveryCounts = Record<"succeeded" | "failed" | "timedOut" | "expired" | "dead", number>;
 
 export function toCounts(found: wire.DeliveryCounts | undefined): DeliveryCounts {

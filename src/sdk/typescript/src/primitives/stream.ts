@@ -54,8 +54,10 @@ export interface StreamOptions {
   maxMessageBytes?: Integer;
   /** The most consumers, up to 1,000. */
   maxConsumers?: Integer;
-  /** Reject new messages at a limit, instead of removing the oldest. */
+  /** Reject new messages at a limit, instead of removing the oldest. Default: unless the retention is `limits`. */
   rejectNew?: boolean;
+  /** Remove the oldest messages at a limit, even if consumers wait for them. Requires feature level 6. */
+  discardOld?: boolean;
   /** How long a message ID prevents duplicates. Default: 120,000. */
   duplicateWindowMs?: Integer;
 }

@@ -70,6 +70,7 @@ fn entry_with(index: u64, kind: PrimitiveKind, operation: Operation) -> wal::Ent
         primitive: PrimitiveId::of("a", kind, &create.name).get(),
         first_use: Some(create),
         guard: None,
+        expected_options: None,
         expected_version: None,
         operation: Some(operation),
     };

@@ -88,7 +88,7 @@ impl Stream {
         done.receipts[0].clone()
     }
 
-    fn info_of(&mut self, consumer: &str) -> Consumer {
+    pub(super) fn info_of(&mut self, consumer: &str) -> Consumer {
         let all: ListConsumersResponse =
             self.machine.query(self.id, Query::StreamListConsumers(Default::default())).unwrap();
         all.consumers.into_iter().find(|found| found.name == consumer).unwrap()

@@ -1,6 +1,7 @@
 //! Tests of the messages of a stream.
 
 mod consumers;
+mod losses;
 mod payloads;
 mod records;
 

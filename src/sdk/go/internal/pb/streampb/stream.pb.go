@@ -185,6 +185,7 @@ type Options struct {
 	MaxConsumers          uint64                 `protobuf:"varint,8,opt,name=max_consumers,json=maxConsumers,proto3" json:"max_consumers,omitempty"`
 	RejectNew             bool                   `protobuf:"varint,9,opt,name=reject_new,json=rejectNew,proto3" json:"reject_new,omitempty"`
 	DuplicateWindowMs     uint64                 `protobuf:"varint,10,opt,name=duplicate_window_ms,json=duplicateWindowMs,proto3" json:"duplicate_window_ms,omitempty"`
+	DiscardOld            bool                   `protobuf:"varint,11,opt,name=discard_old,json=discardOld,proto3" json:"discard_old,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -287,6 +288,13 @@ func (x *Options) GetDuplicateWindowMs() uint64 {
 		return x.DuplicateWindowMs
 	}
 	return 0
+}
+
+func (x *Options) GetDiscardOld() bool {
+	if x != nil {
+		return x.DiscardOld
+	}
+	return false
 }
 
 type Header struct {
@@ -3721,7 +3729,7 @@ var File_synod_stream_v1_stream_proto protoreflect.FileDescriptor
 
 const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x1csynod/stream/v1/stream.proto\x12\x0fsynod.stream.v1\x1a\"synod/primitive/v1/reference.proto\"\x96\x03\n" +
+	"\x1csynod/stream/v1/stream.proto\x12\x0fsynod.stream.v1\x1a\"synod/primitive/v1/reference.proto\"\xb7\x03\n" +
 	"\aOptions\x12\x1a\n" +
 	"\bsubjects\x18\x01 \x03(\tR\bsubjects\x128\n" +
 	"\tretention\x18\x02 \x01(\x0e2\x1a.synod.stream.v1.RetentionR\tretention\x12!\n" +
@@ -3735,7 +3743,9 @@ const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"\n" +
 	"reject_new\x18\t \x01(\bR\trejectNew\x12.\n" +
 	"\x13duplicate_window_ms\x18\n" +
-	" \x01(\x04R\x11duplicateWindowMs\"2\n" +
+	" \x01(\x04R\x11duplicateWindowMs\x12\x1f\n" +
+	"\vdiscard_old\x18\v \x01(\bR\n" +
+	"discardOld\"2\n" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"\xa5\x01\n" +

@@ -39,7 +39,7 @@ START_LAST_PER_SUBJECT: Start
 START_LAST: Start
 
 class Options(_message.Message):
-    __slots__ = ("subjects", "retention", "max_messages", "max_bytes", "max_messages_per_subject", "max_age_ms", "max_message_bytes", "max_consumers", "reject_new", "duplicate_window_ms")
+    __slots__ = ("subjects", "retention", "max_messages", "max_bytes", "max_messages_per_subject", "max_age_ms", "max_message_bytes", "max_consumers", "reject_new", "duplicate_window_ms", "discard_old")
     SUBJECTS_FIELD_NUMBER: _ClassVar[int]
     RETENTION_FIELD_NUMBER: _ClassVar[int]
     MAX_MESSAGES_FIELD_NUMBER: _ClassVar[int]
@@ -50,6 +50,7 @@ class Options(_message.Message):
     MAX_CONSUMERS_FIELD_NUMBER: _ClassVar[int]
     REJECT_NEW_FIELD_NUMBER: _ClassVar[int]
     DUPLICATE_WINDOW_MS_FIELD_NUMBER: _ClassVar[int]
+    DISCARD_OLD_FIELD_NUMBER: _ClassVar[int]
     subjects: _containers.RepeatedScalarFieldContainer[str]
     retention: Retention
     max_messages: int
@@ -60,7 +61,8 @@ class Options(_message.Message):
     max_consumers: int
     reject_new: bool
     duplicate_window_ms: int
-    def __init__(self, subjects: _Optional[_Iterable[str]] = ..., retention: _Optional[_Union[Retention, str]] = ..., max_messages: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_messages_per_subject: _Optional[int] = ..., max_age_ms: _Optional[int] = ..., max_message_bytes: _Optional[int] = ..., max_consumers: _Optional[int] = ..., reject_new: _Optional[bool] = ..., duplicate_window_ms: _Optional[int] = ...) -> None: ...
+    discard_old: bool
+    def __init__(self, subjects: _Optional[_Iterable[str]] = ..., retention: _Optional[_Union[Retention, str]] = ..., max_messages: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_messages_per_subject: _Optional[int] = ..., max_age_ms: _Optional[int] = ..., max_message_bytes: _Optional[int] = ..., max_consumers: _Optional[int] = ..., reject_new: _Optional[bool] = ..., duplicate_window_ms: _Optional[int] = ..., discard_old: _Optional[bool] = ...) -> None: ...
 
 class Header(_message.Message):
     __slots__ = ("name", "value")

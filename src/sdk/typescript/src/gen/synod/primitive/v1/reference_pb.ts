@@ -307,7 +307,8 @@ export type DeliveryCounts = Message<"synod.primitive.v1.DeliveryCounts"> & {
   timedOut: bigint;
 
   /**
-   * Messages whose TTL has ended. For a consumer: pending messages that the stream has removed.
+   * Messages whose TTL has ended. For a consumer: pending messages that the stream has removed, and from feature level 6 on,
+   * messages that a limit has removed before their delivery.
    *
    * @generated from field: uint64 expired = 4;
    */
