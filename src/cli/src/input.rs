@@ -29,6 +29,12 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     })
 }
 
+/// Parses a default TTL. Zero looks like "none", but would remove everything that is written.
+pub(crate) fn default_ttl(text: &str) -> Result<Duration, String> {
+    let zero = || "use a time above zero, or remove the option with --unset default-ttl".to_owned();
+    Some(duration(text)?).filter(|ttl| !ttl.is_zero()).ok_or_else(zero)
+}
+
 /// Parses a time with an offset, or a duration before now.
 pub(crate) fn time(text: &str) -> Result<SystemTime, String> {
     let ago = || SystemTime::now().checked_sub(duration(text).ok()?);

@@ -10,7 +10,7 @@ async fn invalid_input_is_rejected_and_changes_nothing() {
     let long_key = "k".repeat(4_097);
     let cases: &[(&[&str], i32, &str)] = &[
         // Names, keys and values.
-        (&["map", "put", "", "k", "v"], 2, "name \"\" is empty"),
+        (&["map", "put", "", "k", "v"], 2, "NAME is empty"),
         (&["map", "put", &long_name, "k", "v"], 2, "1 to 255 bytes"),
         (&["map", "put", "a\nb", "k", "v"], 2, "control character"),
         (&["map", "put", "users", "", "v"], 2, "the key is empty"),
@@ -19,12 +19,13 @@ async fn invalid_input_is_rejected_and_changes_nothing() {
         (&["set", "add", "tags", ""], 2, "empty"),
         (&["set", "add", "tags", &long_key], 2, "4097"),
         (&["map", "put", "users", "k", "no!", "--base64"], 2, "base64"),
-        (&["election", "anoint", "main", ""], 2, "candidate"),
+        (&["election", "anoint", "main", ""], 2, "CANDIDATE is empty"),
         // Arguments of the wrong type.
         (&["counter", "set", "hits", "many"], 2, "many"),
         (&["counter", "set", "hits", "9223372036854775808"], 2, "9223372036854775808"),
         (&["map", "put", "users", "k", "v", "--ttl", "5"], 2, "\"5s\""),
         (&["map", "put", "users", "k", "v", "--if-version", "0"], 2, "number greater than 0"),
+        (&["map", "configure", "users", "--default-ttl", "0s"], 2, "--unset default-ttl"),
         (&["map", "watch", "users", "--from", "17"], 2, "partition:position"),
         (&["map", "get", "users"], 2, "<KEY>"),
         (&["lock", "run", "deploy"], 2, "COMMAND"),

@@ -1,6 +1,7 @@
 //! The rules that all verbs share, as far as they need a group. The verbs come from the examples in the help, of which every
 //! verb has one.
 
+use futures::future::join_all;
 use serde_json::{Value, json};
 use synod_harness::DEADLINE;
 use tokio::time::timeout;
@@ -105,22 +106,20 @@ async fn no_verb_loses_data_or_keeps_running_when_its_output_fails() {
 }
 
 #[tokio::test]
-async fn every_configure_reports_its_changes_and_can_keep_the_other_options() {
+async fn every_configure_reports_its_changes_and_keeps_the_other_options() {
     let synod = Synod::start(1, 1).await;
     for example in examples().filter(|words| words[1] == "configure" && !words.contains(&"--unset")) {
         let changes = synod.json(&example).await["changes"].clone();
         let option = changes[0]["option"].as_str().unwrap_or_else(|| panic!("{example:?} changes nothing"));
         assert!(example.contains(&&*format!("--{option}")), "{example:?}: {changes}");
-        if example[0] != "semaphore" && example[0] != "map" {
+        if example[0] != "map" {
             let unset = synod.json(&[&example[..3], &["--unset", option]].concat()).await;
             let expected =
                 json!([{ "option": option, "value": Value::Null, "previous": changes[0]["value"] }]);
             assert_eq!(unset["changes"], expected, "{example:?}");
         }
     }
-    let replaced = synod.run(&words("map configure users --default-ttl 5m")).await;
-    assert_eq!(replaced.out, "max-bytes: unset (was 104857600)\n");
-    assert!(replaced.err.contains("removed --max-bytes 104857600"), "{replaced:?}");
+    assert_eq!(synod.line("map configure users --default-ttl 1m").await, "default-ttl: 1m (was 5m)\n");
 
     let all = "--subject a --subject b.* --retention work-queue --max-messages 5 --max-bytes 1Mi --max-messages-per-subject 2 \
                --max-age 90s --max-message-bytes 1k --max-consumers 3 --reject-new --duplicate-window 1500ms";
@@ -133,9 +132,58 @@ async fn every_configure_reports_its_changes_and_can_keep_the_other_options() {
         .line("stream create-consumer orders c --filter a --filter b --since 1h --backoff 1s --backoff 1m")
         .await;
     assert_eq!(
-        synod.line("stream create-consumer orders c --merge --max-pending 5").await,
+        synod.line("stream create-consumer orders c --max-pending 5").await,
         "max-pending: 5 (was unset)\n"
     );
+}
+
+#[tokio::test]
+async fn concurrent_changes_of_different_options_all_apply() {
+    let synod = Synod::start(2, 1).await;
+    for (command, options) in [
+        ("stream configure s", ["--max-messages 5", "--max-age 1h", "--max-consumers 3", "--subject a"]),
+        (
+            "stream create-consumer s c",
+            ["--ack-wait 1m", "--max-pending 5", "--max-deliveries 3", "--backoff 1s"],
+        ),
+        ("map configure m", ["--max-entries 50", "--max-bytes 1Mi", "--policy oldest", "--default-ttl 1h"]),
+    ] {
+        let lines = options.map(|option| format!("{command} {option}"));
+        join_all(lines.iter().map(|line| synod.line(line))).await;
+        assert_eq!(synod.line(&format!("{command} {}", options.join(" "))).await, "", "{command}");
+    }
+}
+
+#[tokio::test]
+async fn options_change_and_protect_unread_messages_at_level_5() {
+    let synod = Synod::with_spec("partitions: 1, replicas: 1, featureLevel: 5").await;
+    synod.line("stream configure s --retention work-queue").await;
+    let changes = synod.line("stream configure s --max-messages 1").await;
+    assert_eq!(changes, "max-messages: 1 (was unset)\nreject-new: true (was unset)\n");
+    synod.line("stream create-consumer s c --filter a").await;
+    assert_eq!(
+        synod.line("stream create-consumer s c --max-pending 5").await,
+        "max-pending: 5 (was unset)\n"
+    );
+    let refused = synod.run(&words("stream configure s --discard-old")).await;
+    assert!(refused.code != 0 && refused.err.contains("feature level 6"), "{refused:?}");
+}
+
+#[tokio::test]
+async fn full_work_queue_rejects_messages_unless_it_discards_and_counts_them() {
+    let synod = Synod::start(1, 1).await;
+    synod.line("stream configure s --retention work-queue --max-messages 1").await;
+    synod.line("stream create-consumer s c").await;
+    synod.line("stream publish s a first").await;
+    let full = synod.run(&words("stream publish s a second")).await;
+    assert!(full.code == 5 && full.err.contains("the stream is full"), "{full:?}");
+    let changes = synod.line("stream configure s --discard-old").await;
+    assert_eq!(changes, "discard-old: true (was unset)\nreject-new: unset (was true)\n");
+    synod.line("stream publish s a third").await;
+    let table = synod.line("stream consumers s").await;
+    assert!(table.contains("EXPIRED\n") && table.ends_with(" 1\n"), "{table}");
+    let worker = synod.run(&words("stream run s c --until-empty -- cat")).await;
+    assert!(worker.out == "third" && worker.err.contains("1 lost"), "{worker:?}");
 }
 
 #[tokio::test]

@@ -98,8 +98,8 @@ impl Verbs for Verb {
             }
             Self::Configure(options) => {
                 options
-                    .apply(call, |Settings { capacity, errors_per_million }| {
-                        bloom.configure(Options { capacity, errors_per_million })
+                    .apply(call, async |call, Settings { capacity, errors_per_million }| {
+                        call.bloom().configure(Options { capacity, errors_per_million }).await
                     })
                     .await?;
             }

@@ -25,7 +25,7 @@ pub(super) struct Limits {
     #[arg(long, value_name = "POLICY")]
     policy: Option<Order>,
     /// Time to live of writes that have none, for example 5m [default: no expiry].
-    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = input::default_ttl)]
     default_ttl: Option<Duration>,
     /// Remove the limits. The entries stay.
     #[arg(long, conflicts_with_all = ["max_entries", "max_bytes", "policy", "default_ttl"])]

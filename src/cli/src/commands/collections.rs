@@ -22,7 +22,7 @@ pub(super) struct Limits {
     #[arg(long, value_name = "NUMBER")]
     pub(super) max_len: Option<NonZeroU64>,
     /// Default time to live [default: no expiry].
-    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = input::default_ttl)]
     pub(super) default_ttl: Option<Duration>,
 }
 

@@ -1,4 +1,4 @@
-//! What all `configure` commands share: they can keep the options that are not named, and print what they have changed.
+//! What all `configure` commands share: they change only the named options, and print what they have changed.
 //!
 //! Stored options are converted to the flags that would set them. So every type merges and reports in the user's words.
 
@@ -10,12 +10,13 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use serde::Serialize;
 use serde_json::Value;
+use synod_client::ErrorCode;
 use synod_client::controller::Options;
 
 use super::verbs::Call;
 use crate::exit::Failure;
 use crate::output::{self, Printing};
-use crate::{progress, syntax};
+use crate::syntax;
 
 /// The values of flags, by their names without dashes. A switch has no values.
 pub(super) type Flags = BTreeMap<String, Vec<String>>;
@@ -30,23 +31,40 @@ fn is_sticky(flag: &str) -> bool {
     STICKY.iter().any(|(name, _)| *name == flag)
 }
 
-/// The flags of `T`, with `--merge` and `--unset`.
+/// How often a command reads and writes the options. Each conflict means that another client has succeeded.
+const ATTEMPTS: usize = 100;
+
+/// Repeats an attempt to read, change and write options until no other client has changed them in between. The outer error of an
+/// attempt is final, and the inner one is that of its write.
+pub(super) async fn until_uncontested<R>(
+    attempt: impl AsyncFn() -> Result<synod_client::Result<R>, Failure>,
+) -> Result<R, Failure> {
+    for _ in 1..ATTEMPTS {
+        match attempt().await? {
+            Err(error) if error.code() == ErrorCode::Conflict => {}
+            written => return Ok(written?),
+        }
+    }
+    Ok(attempt().await??)
+}
+
+/// The flags of `T`, with `--unset`.
 pub(super) struct Configure<T> {
     given: Flags,
-    merge: bool,
     unset: Vec<String>,
     options: PhantomData<T>,
 }
 
 impl<T: Args> Args for Configure<T> {
     fn augment_args(command: Command) -> Command {
-        let merge = Arg::new("merge").long("merge").action(ArgAction::SetTrue);
+        // It asks for what always happens.
+        let merge = Arg::new("merge").long("merge").action(ArgAction::SetTrue).hide(true);
         let unset = Arg::new("unset").long("unset").value_name("OPTION").action(ArgAction::Append);
-        T::augment_args(command)
-            .arg(merge.help("Change only the named options, and keep the others"))
-            .arg(unset.groups(T::group_id()).help(
-            "Return an option to its default, and keep the others. Name it without dashes; can be repeated",
-        ))
+        T::augment_args(command).arg(merge).arg(
+            unset
+                .groups(T::group_id())
+                .help("Return an option to its default. Name it without dashes; can be repeated"),
+        )
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -65,10 +83,8 @@ impl<T: Args> FromArgMatches for Configure<T> {
                 .then_some((arg.get_long()?.to_owned(), values))
         };
         let unset: Vec<String> = matches.get_many("unset").into_iter().flatten().cloned().collect();
-        let merge = matches.get_flag("merge") || !unset.is_empty();
         Ok(Self {
             given: parser::<T>().get_arguments().filter_map(given).collect(),
-            merge,
             unset,
             options: PhantomData,
         })
@@ -102,20 +118,21 @@ struct Changes<'a> {
 }
 
 impl<T: Args> Configure<T> {
-    /// Keeps the options that are not named, also without `--merge`.
-    pub(super) fn merging(self) -> Self {
-        Self { merge: true, ..self }
-    }
-
-    /// Stores the options of a primitive, and prints the changes.
-    pub(super) async fn apply<F: Future<Output = synod_client::Result<()>>>(
+    /// Changes the options of a primitive, and prints the changes. `store` must take its handle from the call that it gets, which
+    /// expects the options that were read.
+    pub(super) async fn apply(
         self,
         call: Call<'_>,
-        store: impl FnOnce(T) -> F,
+        store: impl AsyncFn(Call<'_>, T) -> synod_client::Result<()>,
     ) -> Result<(), Failure> {
-        let before = flags_of::<T>(call.stored_options().await?);
-        store(self.options(&before)?).await?;
-        self.report(&before, &flags_of::<T>(call.stored_options().await?), call.printing)
+        let before = until_uncontested(async || {
+            let stored = call.stored_options().await?;
+            let before = flags_of::<T>(stored.as_ref());
+            let conditional = Call { if_options: Some(&stored), ..call };
+            Ok(store(conditional, self.options(&before)?).await.map(|()| before))
+        })
+        .await?;
+        report(&before, &flags_of::<T>(call.stored_options().await?.as_ref()), call.printing)
     }
 
     /// Returns the options to store. `before` are the stored ones.
@@ -128,7 +145,7 @@ impl<T: Args> Configure<T> {
             return Err(Failure::usage(format!("cannot unset {invalid:?}: use one of {}", names.join(", "))));
         }
         let named = self.named();
-        let kept = before.iter().filter(|(name, _)| self.merge && !named.contains(*name) && !is_sticky(name));
+        let kept = before.iter().filter(|(name, _)| !named.contains(*name) && !is_sticky(name));
         let removed = STICKY
             .into_iter()
             .filter(|(name, _)| self.unset.iter().any(|unset| unset.as_str() == *name))
@@ -144,7 +161,7 @@ impl<T: Args> Configure<T> {
                 let error = error.to_string();
                 let reason = error.lines().next().unwrap_or_default().trim_start_matches("error: ");
                 Failure::usage(format!("cannot keep the stored options: {reason}"))
-                    .hint("name all options, without --merge")
+                    .hint("remove the stored option with --unset")
             })
     }
 
@@ -157,41 +174,29 @@ impl<T: Args> Configure<T> {
         let excluded = given.flat_map(|arg| parser.get_arg_conflicts_with(arg)).filter_map(Arg::get_long);
         excluded.map(str::to_owned).chain(self.given.keys().chain(&self.unset).cloned()).collect()
     }
+}
 
-    /// Prints the differences, and warns about those that the user has not named.
-    pub(super) fn report(&self, before: &Flags, after: &Flags, printing: Printing) -> Result<(), Failure> {
-        let text =
-            |values: &Vec<String>| if values.is_empty() { "true".to_owned() } else { values.join(",") };
-        let names: BTreeSet<_> = before.keys().chain(after.keys()).collect();
-        let change = |option| Change {
-            option,
-            value: after.get(option).map(text),
-            previous: before.get(option).map(text),
-        };
-        let changes = names.into_iter().map(String::as_str).map(change);
-        let changes: Vec<_> = changes.filter(|change| change.value != change.previous).collect();
-        let line = |Change { option, value, previous }: &Change<'_>| {
-            let [value, previous] = [value, previous].map(|value| value.as_deref().unwrap_or("unset"));
-            output::printable_lines(&format!("{option}: {value} (was {previous})"))
-        };
-        let lines: Vec<_> = changes.iter().map(line).collect();
-        let printed = printing.printer().result(&Changes { changes: &changes }, &lines.join("\n"));
-        let named = self.named();
-        for Change { option, previous, .. } in
-            changes.iter().filter(|change| !named.contains(change.option) && !is_sticky(change.option))
-        {
-            if let Some(previous) = previous {
-                progress::notice(&format!(
-                    "warning: removed --{option} {previous}; --merge keeps the options that are not named"
-                ));
-            }
-        }
-        printed
-    }
+/// Prints the differences.
+pub(super) fn report(before: &Flags, after: &Flags, printing: Printing) -> Result<(), Failure> {
+    let text = |values: &Vec<String>| if values.is_empty() { "true".to_owned() } else { values.join(",") };
+    let names: BTreeSet<_> = before.keys().chain(after.keys()).collect();
+    let change = |option| Change {
+        option,
+        value: after.get(option).map(text),
+        previous: before.get(option).map(text),
+    };
+    let changes = names.into_iter().map(String::as_str).map(change);
+    let changes: Vec<_> = changes.filter(|change| change.value != change.previous).collect();
+    let line = |Change { option, value, previous }: &Change<'_>| {
+        let [value, previous] = [value, previous].map(|value| value.as_deref().unwrap_or("unset"));
+        output::printable_lines(&format!("{option}: {value} (was {previous})"))
+    };
+    let lines: Vec<_> = changes.iter().map(line).collect();
+    printing.printer().result(&Changes { changes: &changes }, &lines.join("\n"))
 }
 
 /// Returns the flags of `T` that set these options, without those that have their default.
-fn flags_of<T: Args>(options: Option<Options>) -> Flags {
+fn flags_of<T: Args>(options: Option<&Options>) -> Flags {
     let mut flags = Flags::new();
     collect("", &serde_json::to_value(options).unwrap_or_default(), &mut flags);
     let parser = parser::<T>();

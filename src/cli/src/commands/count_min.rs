@@ -74,7 +74,9 @@ impl Verbs for Verb {
             Self::Merge { other, .. } => sketch.merge(&call.named(&other).count_min()).await?,
             Self::Configure(options) => {
                 options
-                    .apply(call, |Settings { width, depth }| sketch.configure(Options { width, depth }))
+                    .apply(call, async |call, Settings { width, depth }| {
+                        call.count_min().configure(Options { width, depth }).await
+                    })
                     .await?;
             }
             Self::Removal(Removal::Expire { ttl, .. }) => sketch.expire(ttl).await?,

@@ -46,7 +46,7 @@ pub(super) enum Verb {
         #[arg(value_parser = input::duration)]
         ttl: Option<Duration>,
     },
-    /// Create the counter with options, or replace its options.
+    /// Create the counter with options, or change the given options.
     Configure(Configure<Settings>),
     /// Print every change until Ctrl-C.
     Watch(Since),
@@ -57,7 +57,7 @@ pub(super) enum Verb {
 #[group(skip)]
 pub(super) struct Settings {
     /// Time after a change from 0 until the value becomes 0 again; a running TTL does not restart [default: no expiry].
-    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = input::default_ttl)]
     default_ttl: Option<Duration>,
 }
 
@@ -95,7 +95,9 @@ impl Verbs for Verb {
             Self::Expire { ttl } => counter.expire(ttl).await?,
             Self::Configure(options) => {
                 options
-                    .apply(call, |Settings { default_ttl }| counter.configure(Options { default_ttl }))
+                    .apply(call, async |call, Settings { default_ttl }| {
+                        call.counter().configure(Options { default_ttl }).await
+                    })
                     .await?;
             }
             Self::Watch(from) => {

@@ -90,9 +90,9 @@ pub(super) enum Verb {
     Keys(Part),
     /// Print the number of keys.
     Len,
-    /// Create a hash with limits, or replace all its limits. The hash is then a cache, which evicts keys.
+    /// Create a hash with limits, or change the given limits. The hash is then a cache, which evicts keys.
     ///
-    /// Without --merge, an option that you leave out returns to its default. Prints what has changed.
+    /// Prints what has changed.
     Configure(Configure<Limits>),
     /// Print the statistics of a hash. Without limits, it counts only its entries.
     Stats,
@@ -207,7 +207,9 @@ impl Verbs for Verb {
             }
             Self::Keys(part) => records::list(printing, hash.keys_in(part.span()), Text).await?,
             Self::Len => Count::print(hash.len().await?, printing)?,
-            Self::Configure(options) => options.apply(call, |limits| hash.configure(limits.into())).await?,
+            Self::Configure(options) => {
+                options.apply(call, async |call, limits| call.hash().configure(limits.into()).await).await?
+            }
             Self::Stats => {
                 caches::print(printing, hash.stored_options().await?, hash.stats(), hash.len()).await?
             }

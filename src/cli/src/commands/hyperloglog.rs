@@ -66,7 +66,11 @@ impl Verbs for Verb {
             Self::Removal(Removal::Reset { .. }) => sketches::reset(call, sketch.reset()).await?,
             Self::Version(_) => versions::print(sketch.version().await?, printing)?,
             Self::Configure(options) => {
-                options.apply(call, |Settings { precision }| sketch.configure(Options { precision })).await?;
+                options
+                    .apply(call, async |call, Settings { precision }| {
+                        call.hyperloglog().configure(Options { precision }).await
+                    })
+                    .await?;
             }
             Self::Watch(from) => from.watch(sketch.events(), printing, sketches::report).await?,
         }

@@ -68,7 +68,7 @@ pub(super) enum Verb {
     Len,
     /// Remove all entries.
     Clear,
-    /// Create the indexed map with options, or replace its options.
+    /// Create the indexed map with options, or change the given options.
     #[command(mut_arg("max_len", collections::max_len_help("entries")))]
     #[command(mut_arg("default_ttl", collections::default_ttl_help("entry")))]
     Configure(Configure<Limits>),
@@ -194,7 +194,11 @@ impl Verbs for Verb {
                 let removed = u64::from(remove.await?.is_some());
                 printer.result(&Cleared { removed }, "")?;
             }
-            Self::Configure(options) => options.apply(call, |limits| map.configure(limits.into())).await?,
+            Self::Configure(options) => {
+                options
+                    .apply(call, async |call, limits| call.indexed_map().configure(limits.into()).await)
+                    .await?
+            }
             Self::Len => Count::print(map.len().await?, printing)?,
             Self::Clear => removed::print(map.clear().await?, "entry", printing)?,
             Self::Watch { key, from } => {

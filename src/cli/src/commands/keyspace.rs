@@ -16,7 +16,6 @@ use super::verbs::{Call, Verbs};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, ValueArgument};
 use crate::output::{Encoding, Row, Versioned};
-use crate::progress::notice;
 use crate::stop::Stop;
 
 /// Read and change keyspaces, which keep the history of their keys.
@@ -58,7 +57,7 @@ pub(super) enum Verb {
         /// The key.
         #[arg(required_unless_present_any = ["prefix", "all"])]
         key: Option<String>,
-        /// Delete all keys with this prefix. An empty prefix is deprecated: use --all.
+        /// Delete all keys with this prefix.
         #[arg(long, conflicts_with = "key")]
         prefix: Option<String>,
         /// Delete all keys.
@@ -114,6 +113,12 @@ pub(super) struct Settings {
     /// Remove the maximum age.
     #[arg(long, conflicts_with = "max_age")]
     no_max_age: bool,
+}
+
+impl From<Settings> for Options {
+    fn from(Settings { history, max_age, no_max_age }: Settings) -> Self {
+        Self { history: history.unwrap_or(Self::default().history), max_age: max_age.filter(|_| !no_max_age) }
+    }
 }
 
 /// The option `--prefix`.
@@ -285,23 +290,20 @@ impl Verbs for Verb {
                 printer.result(&Cleared { removed: keyspace.delete(key).await? }, "")?;
             }
             Self::Delete { prefix, .. } => {
-                removed::print(keyspace.delete(keys_to_delete(prefix)).await?, "key", printing)?;
+                removed::print(
+                    keyspace.delete(Keys::prefix(prefix.unwrap_or_default())).await?,
+                    "key",
+                    printing,
+                )?;
             }
             Self::History { key, limit } => {
                 records::list(printing, records::limited(keyspace.history(key), limit), Version::from)
                     .await?;
             }
             Self::Configure(options) => {
-                let store = async |Settings { history, max_age, no_max_age }| {
-                    let max_age = max_age.filter(|_| !no_max_age);
-                    keyspace
-                        .configure(Options {
-                            history: history.unwrap_or(Options::default().history),
-                            max_age,
-                        })
-                        .await
-                };
-                options.merging().apply(call, store).await?;
+                options
+                    .apply(call, async |call, settings| call.keyspace().configure(settings.into()).await)
+                    .await?;
             }
             Self::Compact { revision } => {
                 keyspace.compact(revision).await?;
@@ -326,14 +328,6 @@ impl Verbs for Verb {
         }
         Ok(Exit::SUCCESS)
     }
-}
-
-/// The keys of `delete --prefix`, or without a prefix those of `delete --all`.
-fn keys_to_delete(prefix: Option<String>) -> Keys {
-    if prefix.as_deref() == Some("") {
-        notice("warning: an empty --prefix deletes all keys, and is deprecated: use --all");
-    }
-    Keys::prefix(prefix.unwrap_or_default())
 }
 
 #[derive(Serialize)]

@@ -90,7 +90,7 @@ pub(super) enum Verb {
         #[command(flatten)]
         condition: Condition,
     },
-    /// Create the list with options, or replace its options.
+    /// Create the list with options, or change the given options.
     #[command(mut_arg("max_len", collections::max_len_help("values")))]
     #[command(mut_arg("default_ttl", collections::default_ttl_help("list")))]
     Configure(Configure<Limits>),
@@ -185,7 +185,9 @@ impl Verbs for Verb {
                 let (from, to) = route.ends();
                 route.print(&name, list.move_to(&route.destination, from, to).await?, printing)?;
             }
-            Self::Configure(options) => options.apply(call, |limits| list.configure(limits.into())).await?,
+            Self::Configure(options) => {
+                options.apply(call, async |call, limits| call.list().configure(limits.into()).await).await?
+            }
             Self::Expire { ttl } => list.expire(ttl).await?,
             Self::Watch(from) => from.watch(list.events(), printing, report).await?,
         }

@@ -122,10 +122,13 @@ macro_rules! commands {
             $(
                 /// Returns the handle of the primitive.
                 fn $module(self) -> synod_client::$Kind {
-                    let Self { group, name, access, .. } = self;
+                    let Self { group, name, access, if_options, .. } = self;
                     let mut handle = group.$module(name).consistency(access.consistency());
                     if let Some(LockFence { lock, fence }) = &access.if_fence {
                         handle = handle.if_fence_of(&group.lock(lock), *fence);
+                    }
+                    if let Some(stored) = if_options {
+                        handle = handle.if_options(stored.clone());
                     }
                     if access.existing { handle.existing() } else { handle }
                 }

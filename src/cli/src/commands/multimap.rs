@@ -72,7 +72,7 @@ pub(super) enum Verb {
         /// The key.
         key: String,
     },
-    /// Create the multimap with options, or replace its options.
+    /// Create the multimap with options, or change the given options.
     #[command(mut_arg("max_len", collections::max_len_help("values of each key")))]
     #[command(mut_arg("default_ttl", collections::default_ttl_help("key")))]
     Configure(Configure<Limits>),
@@ -164,7 +164,11 @@ impl Verbs for Verb {
             Self::Len => Count::print(map.len().await?, printing)?,
             Self::Clear => removed::print(map.clear().await?, "key", printing)?,
             Self::Version { key, .. } => versions::print(map.version(key).await?, printing)?,
-            Self::Configure(options) => options.apply(call, |limits| map.configure(limits.into())).await?,
+            Self::Configure(options) => {
+                options
+                    .apply(call, async |call, limits| call.multimap().configure(limits.into()).await)
+                    .await?
+            }
             Self::Expire { key, ttl } => {
                 if !map.expire(&key, ttl).await? {
                     return Err(Failure::not_found(format!("key {key:?} not found in multimap {name:?}")));

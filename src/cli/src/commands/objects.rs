@@ -74,7 +74,7 @@ pub(super) enum Verb {
         #[command(flatten)]
         condition: records::Condition,
     },
-    /// Create the object store with options, or replace its options.
+    /// Create the object store with options, or change the given options.
     #[command(mut_arg("max_len", collections::max_len_help("objects")))]
     #[command(mut_arg("default_ttl", collections::default_ttl_help("object")))]
     Configure(Configure<Limits>),
@@ -194,7 +194,9 @@ impl Verbs for Verb {
                 printer.result(&Deleted { deleted }, "")?;
             }
             Self::Configure(options) => {
-                options.apply(call, |limits| objects.configure(limits.into())).await?
+                options
+                    .apply(call, async |call, limits| call.objects().configure(limits.into()).await)
+                    .await?
             }
             Self::Watch { prefix, from } => {
                 let events = objects.events();

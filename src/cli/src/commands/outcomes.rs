@@ -8,7 +8,7 @@ pub(super) struct Outcomes {
     succeeded: u64,
     failed: u64,
     timed_out: u64,
-    expired: u64,
+    pub(super) expired: u64,
     dead: u64,
 }
 

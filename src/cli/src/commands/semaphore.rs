@@ -69,7 +69,7 @@ pub(super) enum Verb {
 #[group(skip)]
 pub(super) struct Settings {
     /// Number of permits that can be in use at the same time. 0: each request has its own limit.
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     limit: u64,
 }
 
@@ -112,7 +112,11 @@ impl Verbs for Verb {
             }
             Self::Release { fence } => semaphore.force_release(Fence(fence)).await?,
             Self::Configure(options) => {
-                options.apply(call, |Settings { limit }| semaphore.configure(Options { limit })).await?;
+                options
+                    .apply(call, async |call, Settings { limit }| {
+                        call.semaphore().configure(Options { limit }).await
+                    })
+                    .await?;
             }
             Self::Watch(from) => from.watch(semaphore.events(), printing, events::report).await?,
         }

@@ -49,7 +49,7 @@ pub(super) enum Verb {
     Clear,
     /// Print the version of an element for --if-version: 0 if it does not exist.
     Version(ElementArguments),
-    /// Create the set with options, or replace its options.
+    /// Create the set with options, or change the given options.
     Configure(Configure<Settings>),
     /// Add elements from JSON, YAML or CSV with the column element.
     Import(Import),
@@ -76,7 +76,7 @@ pub(super) enum Verb {
 #[group(skip)]
 pub(super) struct Settings {
     /// Time to live of elements that have none of their own [default: no expiry].
-    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = input::default_ttl)]
     default_ttl: Option<Duration>,
 }
 
@@ -145,7 +145,9 @@ impl Verbs for Verb {
             Self::Version(item) => versions::print(set.version(item.element).await?, printing)?,
             Self::Configure(options) => {
                 options
-                    .apply(call, |Settings { default_ttl }| set.configure(Options { default_ttl }))
+                    .apply(call, async |call, Settings { default_ttl }| {
+                        call.set().configure(Options { default_ttl }).await
+                    })
                     .await?;
             }
             Self::Len => Count::print(set.len().await?, printing)?,

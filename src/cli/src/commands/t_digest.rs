@@ -133,7 +133,9 @@ impl Verbs for Verb {
             Self::Merge { other, .. } => digest.merge(&call.named(&other).t_digest()).await?,
             Self::Configure(options) => {
                 options
-                    .apply(call, |Settings { compression }| digest.configure(Options { compression }))
+                    .apply(call, async |call, Settings { compression }| {
+                        call.t_digest().configure(Options { compression }).await
+                    })
                     .await?;
             }
             Self::Removal(Removal::Expire { ttl, .. }) => digest.expire(ttl).await?,

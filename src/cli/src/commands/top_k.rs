@@ -113,8 +113,8 @@ impl Verbs for Verb {
             }
             Self::Configure(options) => {
                 options
-                    .apply(call, |Settings { k, width, depth, decay_percent }| {
-                        top.configure(Options { k, width, depth, decay_percent })
+                    .apply(call, async |call, Settings { k, width, depth, decay_percent }| {
+                        call.top_k().configure(Options { k, width, depth, decay_percent }).await
                     })
                     .await?;
             }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, Id, Subcommand};
+use synod_client::controller::Options;
 use synod_client::{Group, PrimitiveKind};
 
 use super::absence;
@@ -50,6 +51,8 @@ pub(super) struct Call<'a> {
     pub(super) name: &'a str,
     pub(super) access: &'a Access,
     pub(super) expected: Expected,
+    /// The stored options that `configure` expects.
+    pub(super) if_options: Option<&'a Option<Options>>,
     pub(super) printing: Printing,
 }
 
@@ -76,7 +79,7 @@ impl<V: Verbs> Arguments<V> {
         verb.check(expected)?;
         let session_timeout = verb.session_timeout();
         let run = async |group: Group| {
-            let call = Call { group: &group, kind, name, access, expected, printing };
+            let call = Call { group: &group, kind, name, access, expected, if_options: None, printing };
             let checks_first = verb.hides_absence();
             if checks_first {
                 absence::note(call).await;

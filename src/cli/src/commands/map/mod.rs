@@ -68,9 +68,9 @@ pub(super) enum Verb {
     },
     /// Print the number of entries.
     Len,
-    /// Create a map with limits, or replace all its limits. The map is then a cache, which evicts entries.
+    /// Create a map with limits, or change the given limits. The map is then a cache, which evicts entries.
     ///
-    /// Without --merge, an option that you leave out returns to its default. Prints what has changed.
+    /// Prints what has changed.
     Configure(Configure<Limits>),
     /// Print the statistics of a map. Without limits, it counts only its entries.
     Stats,
@@ -151,7 +151,9 @@ impl Verbs for Verb {
                     .await?;
             }
             Self::Len => Count::print(map.len().await?, printing)?,
-            Self::Configure(options) => options.apply(call, |limits| map.configure(limits.into())).await?,
+            Self::Configure(options) => {
+                options.apply(call, async |call, limits| call.map().configure(limits.into()).await).await?
+            }
             Self::Stats => {
                 caches::print(printing, map.stored_options().await?, map.stats(), map.len()).await?
             }

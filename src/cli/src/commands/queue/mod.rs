@@ -157,7 +157,7 @@ pub(super) enum Verb {
         #[command(flatten)]
         route: Route,
     },
-    /// Create the queue with options, or replace its options.
+    /// Create the queue with options, or change the given options.
     #[command(mut_arg("max_len", collections::max_len_help("messages")))]
     #[command(mut_arg("default_ttl", collections::default_ttl_help("message")))]
     Configure(Configure<Settings>),
@@ -302,7 +302,7 @@ impl Verb {
             }
             Self::Configure(options) => {
                 options
-                    .apply(call, async |settings: Settings| queue.configure_with(settings.into()).await)
+                    .apply(call, async |call, settings| call.queue().configure_with(settings.into()).await)
                     .await?;
             }
             Self::Watch(from) => from.watch(queue.events(), printing, report).await?,

@@ -9,7 +9,7 @@ use synod_client::{ErrorCode, Stream};
 
 use super::Message;
 use super::options::{ConsumerSettings, flags_of};
-use crate::commands::configure::Configure;
+use crate::commands::configure::{self, Configure};
 use crate::commands::message_state::{Cause, State};
 use crate::commands::messages::{self, Source, Take, find_consumer};
 use crate::commands::outcomes::Outcomes;
@@ -17,15 +17,15 @@ use crate::commands::records;
 use crate::commands::show::Show;
 use crate::commands::worker::Worker;
 use crate::exit::Failure;
-use crate::input;
 use crate::output::{Printing, Row};
+use crate::{input, progress};
 
 /// Number of consumers whose backlogs are counted at the same time.
 const COUNTED_AT_ONCE: usize = 8;
 
 #[derive(clap::Subcommand)]
 pub(in crate::commands) enum Verb {
-    /// Create a consumer, a named position in the stream, or replace its options.
+    /// Create a consumer, a named position in the stream, or change the given options.
     ///
     /// Its filters and its start cannot change.
     CreateConsumer {
@@ -36,6 +36,7 @@ pub(in crate::commands) enum Verb {
     },
     /// List consumers. The backlog is the number of messages that a consumer has not delivered yet.
     ///
+    /// EXPIRED counts the messages that it has lost: a limit has removed them before their delivery, or they were removed while pending.
     /// JSON and YAML also have how the deliveries have ended.
     Consumers,
     /// Delete a consumer.
@@ -149,12 +150,18 @@ impl Listed {
 }
 
 impl Row for Listed {
-    const HEADERS: &'static [&'static str] = &["NAME", "FILTERS", "NEXT", "PENDING", "WAITING", "BACKLOG"];
+    const HEADERS: &'static [&'static str] =
+        &["NAME", "FILTERS", "NEXT", "PENDING", "WAITING", "BACKLOG", "EXPIRED"];
 
     fn cells(&self) -> Vec<String> {
         let numbers = [self.next_sequence, self.pending, self.waiting].map(|number| number.to_string());
         let backlog = self.backlog.map_or_else(|| "-".to_owned(), |backlog| backlog.to_string());
-        [vec![self.name.clone(), self.filters.join(",")], numbers.into(), vec![backlog]].concat()
+        [
+            vec![self.name.clone(), self.filters.join(",")],
+            numbers.into(),
+            vec![backlog, self.outcomes.expired.to_string()],
+        ]
+        .concat()
     }
 }
 
@@ -209,15 +216,31 @@ impl Row for Failed {
     }
 }
 
+/// Creates a consumer, or changes the named options and prints the changes.
+async fn create(
+    stream: &Stream,
+    name: &str,
+    settings: &Configure<ConsumerSettings>,
+    printing: Printing,
+) -> Result<(), Failure> {
+    let (before, after) = configure::until_uncontested(async || {
+        let stored = find_consumer(stream, name).await?.map(|info| info.options);
+        let before = stored.as_ref().map(flags_of);
+        // Only programs can set this option.
+        let acknowledgment = stored.as_ref().map(|stored| stored.acknowledgment).unwrap_or_default();
+        let named = settings.options(&before.clone().unwrap_or_default())?;
+        let new = ConsumerOptions { acknowledgment, ..named.into() };
+        let after = flags_of(&new);
+        Ok(stream.consumer(name).options(new).if_options(stored).await.map(|_| (before, after)))
+    })
+    .await?;
+    before.map_or(Ok(()), |before| configure::report(&before, &after, printing))
+}
+
 impl Verb {
     pub(super) async fn run(self, stream: Stream, printing: Printing) -> Result<(), Failure> {
         match self {
-            Self::CreateConsumer { of, options } => {
-                let before = find_consumer(&stream, &of.consumer).await?.map(|info| flags_of(&info.options));
-                let new = ConsumerOptions::from(options.options(&before.clone().unwrap_or_default())?);
-                stream.consumer(of.consumer).options(new.clone()).await?;
-                before.map_or(Ok(()), |before| options.report(&before, &flags_of(&new), printing))
-            }
+            Self::CreateConsumer { of, options } => create(&stream, &of.consumer, &options, printing).await,
             Self::Consumers => {
                 let rows = stream
                     .consumers()
@@ -233,7 +256,13 @@ impl Verb {
             }
             Self::Run { of, worker } => {
                 let found = find_consumer(&stream, &of.consumer).await?;
-                found.ok_or_else(|| of.missing().hint("create it with `synod stream create-consumer`"))?;
+                let found = found
+                    .ok_or_else(|| of.missing().hint("create it with `synod stream create-consumer`"))?;
+                if let lost @ 1.. = found.outcomes.expired {
+                    progress::notice(&format!(
+                        "warning: the stream has discarded messages that this consumer had not processed: {lost} lost so far"
+                    ));
+                }
                 let names = [("SYNOD_STREAM", stream.name()), ("SYNOD_CONSUMER", &of.consumer)];
                 worker.run(of.consumer(&stream).worker(), &names).await
             }

@@ -60,7 +60,7 @@ pub(super) enum Verb {
     List(list::Arguments),
     /// Print the size of the stream.
     Status,
-    /// Create a stream with options, or replace them.
+    /// Create a stream with options, or change the given options.
     Configure(Configure<StreamOptions>),
     /// Remove messages, and print their number.
     Purge {
@@ -214,7 +214,9 @@ impl Verbs for Verb {
                 printer.table(&status, std::slice::from_ref(&status))?;
             }
             Self::Configure(options) => {
-                options.apply(call, |options| stream.configure(options.into())).await?;
+                options
+                    .apply(call, async |call, options| call.stream().configure(options.into()).await)
+                    .await?;
             }
             Self::Purge { filter, before, keep } => {
                 let removed = purge(stream.purge().keep(keep), filter, before).await?;

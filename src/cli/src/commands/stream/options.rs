@@ -35,9 +35,13 @@ pub(in crate::commands) struct StreamOptions {
     /// Maximum number of consumers, up to 1000 [default: 1000].
     #[arg(long, value_name = "NUMBER")]
     max_consumers: Option<u64>,
-    /// Reject new messages that exceed a limit, instead of removing the oldest ones.
-    #[arg(long)]
+    /// Reject new messages that exceed a limit, instead of removing the oldest ones [default: with the retentions interest and
+    /// work-queue].
+    #[arg(long, conflicts_with = "discard_old")]
     reject_new: bool,
+    /// Remove the oldest messages at a limit, even if consumers wait for them [default: with the retention limits].
+    #[arg(long, conflicts_with = "reject_new")]
+    discard_old: bool,
     /// Time in which a message ID prevents duplicates, 100ms to 24h [default: 2m].
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     duplicate_window: Option<Duration>,
@@ -66,6 +70,7 @@ impl From<StreamOptions> for Options {
             max_message_bytes: options.max_message_bytes,
             max_consumers: options.max_consumers,
             reject_new: options.reject_new,
+            discard_old: options.discard_old,
             duplicate_window: options.duplicate_window,
         }
     }
@@ -120,7 +125,7 @@ impl From<ConsumerSettings> for ConsumerOptions {
             settings.last_per_subject.then_some(StartAt::LastPerSubject),
         ];
         Self {
-            filters: settings.filter.into_iter().filter(|filter| !filter.is_empty()).collect(),
+            filters: settings.filter,
             start: starts.into_iter().flatten().next().unwrap_or_default(),
             acknowledgment_wait: settings.ack_wait,
             backoff: settings.backoff,
