@@ -170,7 +170,7 @@ features! {
         CheckedCounters,
         /// An undo must translate times. It evicts no entry, ends no follower, outdates no token, and counts what it leaves out.
         HarmlessUndo,
-        /// A stream keeps the messages that wait for consumers, or counts those that it discards.
+        /// A new limit of a stream keeps the messages that wait for consumers. A consumer counts the messages that limits remove unread.
         UnreadMessages,
         /// A change of options can require that the stored options are those that the caller has read.
         ExpectedOptions,

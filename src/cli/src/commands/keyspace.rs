@@ -57,7 +57,7 @@ pub(super) enum Verb {
         /// The key.
         #[arg(required_unless_present_any = ["prefix", "all"])]
         key: Option<String>,
-        /// Delete all keys with this prefix. It must not be empty.
+        /// Delete all keys with this prefix.
         #[arg(long, conflicts_with = "key")]
         prefix: Option<String>,
         /// Delete all keys.
@@ -113,6 +113,12 @@ pub(super) struct Settings {
     /// Remove the maximum age.
     #[arg(long, conflicts_with = "max_age")]
     no_max_age: bool,
+}
+
+impl From<Settings> for Options {
+    fn from(Settings { history, max_age, no_max_age }: Settings) -> Self {
+        Self { history: history.unwrap_or(Self::default().history), max_age: max_age.filter(|_| !no_max_age) }
+    }
 }
 
 /// The option `--prefix`.
@@ -295,16 +301,9 @@ impl Verbs for Verb {
                     .await?;
             }
             Self::Configure(options) => {
-                let store = async |Settings { history, max_age, no_max_age }| {
-                    let max_age = max_age.filter(|_| !no_max_age);
-                    keyspace
-                        .configure(Options {
-                            history: history.unwrap_or(Options::default().history),
-                            max_age,
-                        })
-                        .await
-                };
-                options.merging().apply(call, store).await?;
+                options
+                    .apply(call, async |call, settings| call.keyspace().configure(settings.into()).await)
+                    .await?;
             }
             Self::Compact { revision } => {
                 keyspace.compact(revision).await?;

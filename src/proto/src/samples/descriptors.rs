@@ -43,6 +43,7 @@ const LEVEL_6: &[(&str, i32)] = &[
     (".synod.counter.v1.IncrementRequest", 3),
     (".synod.counter.v1.DecrementRequest", 3),
     (".synod.map.v1.IncrementRequest", 4),
+    (".synod.stream.v1.Options", 11),
 ];
 
 fn needs_level_4(message: &str, field: i32) -> bool {

@@ -110,6 +110,8 @@ const ADDED: &[Addition] = &[
     Addition::value(Feature::ExplicitPartition, "an explicit partition 0", &[4, 806, 2], 0),
     // Logs of level 5 have undos, too. They could harm current data, so no leader logs another one.
     Addition::field(Feature::HarmlessUndo, "an undo", &[4, 9]),
+    Addition::field(Feature::UnreadMessages, "the option to discard old messages", &[4, 2, 4, 1400, 11]),
+    Addition::field(Feature::ExpectedOptions, "a conditional change of options", &[4, 20]),
 ];
 
 /// Something that a feature level added to the log.
