@@ -165,8 +165,8 @@ async fn options_change_and_protect_unread_messages_at_level_5() {
         synod.line("stream create-consumer s c --max-pending 5").await,
         "max-pending: 5 (was unset)\n"
     );
-    let refused = synod.run(&words("stream configure s --discard-old")).await;
-    assert!(refused.code != 0 && refused.err.contains("feature level 6"), "{refused:?}");
+    assert_eq!(synod.line("stream configure s --discard-old").await, "reject-new: unset (was true)\n");
+    assert_eq!(synod.line("stream configure s --max-messages 2").await, "max-messages: 2 (was 1)\n");
 }
 
 #[tokio::test]
@@ -177,6 +177,8 @@ async fn full_work_queue_rejects_messages_unless_it_discards_and_counts_them() {
     synod.line("stream publish s a first").await;
     let full = synod.run(&words("stream publish s a second")).await;
     assert!(full.code == 5 && full.err.contains("the stream is full"), "{full:?}");
+    let kept = synod.run(&words("stream configure s --unset reject-new")).await;
+    assert!(kept.code == 4 && kept.err.contains("--reject-new still applies"), "{kept:?}");
     let changes = synod.line("stream configure s --discard-old").await;
     assert_eq!(changes, "discard-old: true (was unset)\nreject-new: unset (was true)\n");
     synod.line("stream publish s a third").await;

@@ -121,7 +121,7 @@ async fn bad_input_fails_before_any_change() {
         ("set --keys key", 2, "<NAME>"),
         ("--all --as x --keys key", 2, "cannot be used"),
         ("lock l --keys key", 2, "stores no data"),
-        ("set s --as '' --keys key", 2, "name"),
+        ("set s --as '' --keys key", 2, "--as is empty"),
         ("set t --keys key", 3, "has no set \"t\" in application \"default\""),
         ("--all -a nothing --keys key", 3, "has no primitive with data"),
         ("set s --keys other", 7, "key"),

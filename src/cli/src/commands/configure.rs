@@ -14,7 +14,7 @@ use synod_client::ErrorCode;
 use synod_client::controller::Options;
 
 use super::verbs::Call;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::output::{self, Printing};
 use crate::syntax;
 
@@ -132,7 +132,13 @@ impl<T: Args> Configure<T> {
             Ok(store(conditional, self.options(&before)?).await.map(|()| before))
         })
         .await?;
-        report(&before, &flags_of::<T>(call.stored_options().await?.as_ref()), call.printing)
+        let after = flags_of::<T>(call.stored_options().await?.as_ref());
+        report(&before, &after, call.printing)?;
+        // A default can depend on other options, as that of --reject-new does.
+        self.unset.iter().find(|name| after.contains_key(*name)).map_or(Ok(()), |name| {
+            let message = format!("--{name} still applies: it is the default with the other options");
+            Err(Failure::new(Exit::CONDITION, message).hint("set its opposite, which --help names"))
+        })
     }
 
     /// Returns the options to store. `before` are the stored ones.

@@ -291,7 +291,7 @@ impl Verbs for Verb {
             }
             Self::Delete { prefix, .. } => {
                 removed::print(
-                    keyspace.delete(Keys::prefix(prefix.unwrap_or_default())).await?,
+                    keyspace.delete(prefix.map_or_else(Keys::all, Keys::prefix)).await?,
                     "key",
                     printing,
                 )?;

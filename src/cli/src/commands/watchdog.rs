@@ -166,24 +166,17 @@ impl Watchdog {
         Self { process: started.map_err(warn).ok() }
     }
 
-    /// Has the watchdog stop a command that was just started, if this process ends before `end` returns.
+    /// Has the watchdog stop a command that was just started, if this process ends before `end` returns or is dropped.
     pub(super) async fn guard<T>(&self, id: Option<u32>, end: impl Future<Output = T>) -> T {
         self.send('+', id);
-        let ended = end.await;
-        self.send('-', id);
-        ended
+        let _guarded = Guarded { watchdog: self, id };
+        end.await
     }
 
     fn send(&self, sign: char, id: Option<u32>) {
         if let Some((mut pipe, id)) = self.process.as_ref().map(|(_, pipe)| pipe).zip(id) {
             // One write, so that a kill cannot cut the number. An error means that the watchdog was killed.
-            let _ = pipe.write_all(
-                format!(
-                    "{sign}{id}
-"
-                )
-                .as_bytes(),
-            );
+            let _ = pipe.write_all(format!("{sign}{id}\n").as_bytes());
         }
     }
 
@@ -193,6 +186,18 @@ impl Watchdog {
             drop(pipe);
             let _ = child.wait().await;
         }
+    }
+}
+
+/// Takes a command from the watchdog, because another process can get its ID.
+struct Guarded<'a> {
+    watchdog: &'a Watchdog,
+    id: Option<u32>,
+}
+
+impl Drop for Guarded<'_> {
+    fn drop(&mut self) {
+        self.watchdog.send('-', self.id);
     }
 }
 

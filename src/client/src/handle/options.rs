@@ -12,7 +12,7 @@ use synod_types::{ErrorCode, Monotonic, PartitionId};
 use super::Handle;
 use crate::error::Result;
 
-/// Whether the partition might have rejected only the condition, which needs feature level 6.
+/// Whether the partition might have rejected only a part of the request that needs feature level 6.
 fn is_unsupported<T>(result: &Result<T>) -> bool {
     result.as_ref().is_err_and(|error| error.code() == ErrorCode::NotSupported)
 }
@@ -38,10 +38,14 @@ impl Handle {
             // With the stored options at hand, this default also applies below feature level 6.
             options.protect_unread(expected.primitive.as_ref().and_then(|stored| stored.of_type.as_ref()));
         }
-        let options = Options { of_type: Some(options) };
+        let mut options = Options { of_type: Some(options) };
         let unconditional = self.expecting_options(None);
         let mut stored = self.store_options(self.name_partition(), &options, deadline).await;
-        if self.expected_options.is_some() && is_unsupported(&stored) {
+        if is_unsupported(&stored) {
+            // Below feature level 6, a stream discards unless it rejects.
+            if let Some(OfType::Stream(stream)) = &mut options.of_type {
+                stream.discard_old &= stream.reject_new;
+            }
             stored = unconditional.store_options(self.name_partition(), &options, deadline).await;
         }
         stored?;

@@ -29,7 +29,7 @@ pub struct Options {
     /// Reject new messages that exceed a limit, instead of removing the oldest ones. That is the default of a new limit unless the
     /// retention is [`Retention::Limits`].
     pub reject_new: bool,
-    /// Remove the oldest messages at a limit, even if consumers wait for them. Requires feature level 6.
+    /// Remove the oldest messages at a limit, even if consumers wait for them.
     pub discard_old: bool,
     /// How long a message ID prevents duplicates: 100 milliseconds to 24 hours [default: 2 minutes].
     pub duplicate_window: Option<Duration>,
