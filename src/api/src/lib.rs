@@ -35,6 +35,7 @@ mod size;
 mod tests {
     mod released;
 }
+mod text;
 pub mod v1alpha1;
 mod validation;
 

@@ -5,13 +5,14 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
+use synod_api::internal::decode_text;
 use synod_api::v1alpha1::manifest::FILE_BYTES_MAX;
 use synod_types::{Error, ErrorCode};
 
 /// Reads a text file of at most the size of a manifest, without its byte order mark.
 ///
 /// # Errors
-/// If the file cannot be read, is too large, or is not UTF-8.
+/// If the file cannot be read, is too large, or is not text.
 pub fn read_text(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     fs::File::open(path)?.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
@@ -20,9 +21,7 @@ pub fn read_text(path: &Path) -> io::Result<String> {
             "the file is larger than {FILE_BYTES_MAX} bytes: check its name"
         )));
     }
-    let text =
-        String::from_utf8(bytes).map_err(|_| io::Error::other("invalid UTF-8: save the file as UTF-8"))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    decode_text(&bytes).map_err(io::Error::other)
 }
 
 pub(crate) fn read(path: &Path) -> Result<String, Error> {

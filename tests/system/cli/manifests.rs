@@ -76,6 +76,9 @@ async fn validate_checks_the_file_of_a_group_on_plain_machines() {
     std::fs::write(&file, "group: main\nnodes: {a: 10.0.0.1, b: 10.0.0.2, c: 10.0.0.3}\n").unwrap();
     assert_eq!(synod.ok(&["validate", path]).await, "1 valid object, 0 errors, 0 warnings\n");
     assert_eq!(synod.json(&["validate", path]).await["objects"][0]["name"], "main");
+    let utf16 = "\u{feff}group: main\r\nnodes: {a: 10.0.0.1, b: 10.0.0.2, c: 10.0.0.3}\r\n".encode_utf16();
+    std::fs::write(&file, Vec::from_iter(utf16.flat_map(u16::to_le_bytes))).unwrap();
+    assert_eq!(synod.json(&["validate", path]).await["objects"][0]["name"], "main");
     std::fs::write(&file, "group: main\nnods: {a: 10.0.0.1}\n").unwrap();
     let output = synod.run(&["validate", path]).await;
     assert!(

@@ -95,9 +95,8 @@ impl<'a> From<&'a Diagnostic> for Message<'a> {
 /// Whether a file is for plain machines: it has their fields, and none of a manifest.
 fn is_group_file(path: &Path) -> bool {
     let is_small = path.metadata().is_ok_and(|it| it.is_file() && it.len() <= DOCUMENT_BYTES_MAX as u64);
-    let text = is_small.then(|| std::fs::read_to_string(path).ok()).flatten();
-    let fields =
-        text.and_then(|text| synod_api::internal::parse_value(text.trim_start_matches('\u{feff}')).ok());
+    let text = is_small.then(|| synod_machines::internal::read_text(path).ok()).flatten();
+    let fields = text.and_then(|text| synod_api::internal::parse_value(&text).ok());
     let has = |name: &str| fields.as_ref().is_some_and(|fields| fields.get(name).is_some());
     (has("group") || has("nodes")) && !has("apiVersion") && !has("kind")
 }

@@ -1,6 +1,7 @@
 //! Encodings, line ends, and characters that look like others.
 
 use super::locate::Position;
+use crate::text::decode_text;
 
 /// The text of a file.
 pub(super) struct Decoded {
@@ -10,17 +11,9 @@ pub(super) struct Decoded {
     pub(super) carriage_return: Option<Position>,
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark, which Windows PowerShell writes.
+/// Decodes a file, and normalizes its line ends.
 pub(super) fn decode(bytes: &[u8]) -> Result<Decoded, String> {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        _ => String::from_utf8(bytes.to_vec()).map_err(|error| {
-            let offset = error.utf8_error().valid_up_to();
-            let line = bytes.iter().take(offset).filter(|byte| **byte == b'\n').count() + 1;
-            format!("invalid UTF-8 at byte {offset}, in line {line}: use a YAML or JSON file, saved as UTF-8")
-        })?,
-    };
+    let text = decode_text(bytes)?;
     let mut decoded = Decoded { text: String::with_capacity(text.len()), carriage_return: None };
     let mut position = Position::START;
     let mut characters = text.chars().peekable();
@@ -37,12 +30,6 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Decoded, String> {
         position = position.after(character);
     }
     Ok(decoded)
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let (pairs, rest) = bytes.as_chunks();
-    let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>();
-    text.ok().filter(|_| rest.is_empty()).ok_or_else(|| "invalid UTF-16: save the file as UTF-8".to_owned())
 }
 
 /// A character that does not mean what it looks like.
