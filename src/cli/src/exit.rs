@@ -14,7 +14,7 @@ Exit codes:
   1  internal error, or an error of this host
   2  invalid argument or input; nothing changed, except for the lines that `import` reports
   3  not found
-  4  condition not met: different version or value, already exists, or lock not acquired in time
+  4  condition not met: different version or value, already exists, lock not acquired in time, or data would be lost
   5  unavailable; nothing changed, safe to retry
   6  outcome unknown: the change might have happened or might still happen; read the state first
   7  permission denied, or the name belongs to another type of primitive

@@ -19,6 +19,7 @@ use synod_proto::keyspace::v1::{
     StateRequest, StateResponse,
 };
 use synod_proto::primitive::v1::command::Operation as Write;
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Command, Create, Undo, UndoResponse};
 use synod_types::{PartitionId, PrimitiveId, PrimitiveKind};
@@ -27,7 +28,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::connection::pool::channel_to_replica;
-use crate::handle::decode;
+use crate::handle::{Handle, decode};
 use crate::partition::Consistency;
 use crate::partition::pipeline::SessionScope;
 pub use crate::primitives::queue::windows::{DuplicateWindow, add_duplicate_windows, duplicate_windows};
@@ -38,6 +39,16 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// As [`List::trim`]. Returns the number of removed values.
 pub async fn trim_list(list: &List, range: Range<u64>) -> Result<u64> {
     list.trim_and_count(range).await
+}
+
+/// Replaces the options of a primitive, and creates it if it does not exist.
+pub async fn store_options(group: &Group, kind: PrimitiveKind, name: &str, options: OfType) -> Result<()> {
+    Handle::new(group, kind, name.to_owned()).configure(options).await
+}
+
+/// The number of partitions.
+pub fn partition_count(group: &Group) -> u64 {
+    group.partition_ids().count() as u64
 }
 
 /// Executes a step of an import.

@@ -113,7 +113,7 @@ async fn export_and_import_keep_the_records() {
         found
     };
     for format in ["jsonl", "csv"] {
-        let file = synod.line(&format!("queue export jobs --all --format {format}")).await;
+        let file = synod.line(&format!("queue export jobs --format {format}")).await;
         for count in [6, 0] {
             let output = synod.run_with_input(&["queue", "import", format], file.as_bytes()).await;
             assert_eq!(output.out, format!("imported {count} entries\n"), "{output:?}");
@@ -123,14 +123,6 @@ async fn export_and_import_keep_the_records() {
         let status = synod.json(&["queue", "status", format]).await;
         assert_eq!([&status["ready"], &status["delayed"], &status["dead"]], [3, 2, 1]);
     }
-    let ready = synod.run(&words("queue export jobs")).await.out;
-    assert!(
-        ready.contains(r#""message_id":"ready""#) && ready.ends_with("\n{\"value\":\"plain\"}\n"),
-        "{ready}"
-    );
-    let csv = synod.run(&words("queue export jobs --format csv")).await;
-    assert_eq!(csv.out, "value,priority,encoding\nwork,3,\nplain,,\n");
-    assert!(csv.err.contains("the CSV lacks the IDs"), "{csv:?}");
 }
 
 #[tokio::test]
@@ -145,11 +137,12 @@ async fn bug_export_and_import_keep_the_settings_and_the_ids_of_finished_jobs() 
     ] {
         synod.line(&format!("queue {command}")).await;
     }
-    let jobs = synod.line("queue export old --all").await;
-    assert_eq!(jobs.lines().count(), 1, "{jobs}");
     // A script for an earlier release names none of the new options.
     synod.line("queue configure old --max-deliveries 3").await;
-    let file = synod.line("queue export old --full").await;
+    let file = synod.line("queue export old").await;
+    for option in ["--all", "--full"] {
+        assert_eq!(synod.line(&format!("queue export old {option}")).await.lines().count(), 3);
+    }
     synod.run_with_input(&words("queue import new"), file.as_bytes()).await;
     assert_eq!(synod.run(&words("queue push new a --id done")).await.code, 0);
     let status = synod.run(&words("queue status new")).await;

@@ -159,8 +159,8 @@ impl Verbs for Verb {
         let (hash, printing) = (call.hash(), call.printing);
         let mut printer = printing.printer();
         match self {
-            Self::Import(import) => import.run(Collection::Hash(hash), printing).await?,
-            Self::Export(export) => export.run(Collection::Hash(hash)).await?,
+            Self::Import(import) => import.run(Collection::Hash(hash), call).await?,
+            Self::Export(export) => export.run(Collection::Hash(hash), call).await?,
             Self::Set { at, fields, if_absent, condition, ttl } => {
                 let mut set = hash.set(at.key, fields);
                 if if_absent {

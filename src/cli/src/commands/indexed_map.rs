@@ -149,8 +149,8 @@ impl Verbs for Verb {
         let (map, printing) = (call.indexed_map(), call.printing);
         let mut printer = printing.printer();
         match self {
-            Self::Import(import) => import.run(Collection::IndexedMap(map), printing).await?,
-            Self::Export(export) => export.run(Collection::IndexedMap(map)).await?,
+            Self::Import(import) => import.run(Collection::IndexedMap(map), call).await?,
+            Self::Export(export) => export.run(Collection::IndexedMap(map), call).await?,
             Self::Append { key, value, ttl } => {
                 let mut append = map.append(key, value.read()?);
                 if let Some(ttl) = ttl.ttl {

@@ -163,15 +163,23 @@ struct Entry {
     #[serde(flatten)]
     value: Versioned,
     revision: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease_id: Option<i64>,
     #[serde(skip)]
     text: String,
 }
 
 impl Entry {
-    fn new(KeyEntry { key, value, revision, version, .. }: KeyEntry, encoding: Encoding) -> Self {
+    fn new(KeyEntry { key, value, revision, version, lease, .. }: KeyEntry, encoding: Encoding) -> Self {
         let (key, text) = (Key::new(&key), encoding.text(&value));
         let version = synod_client::Version(u64::try_from(version).unwrap_or(0));
-        Self { key, value: encoding.versioned(&synod_client::Versioned { value, version }), revision, text }
+        Self {
+            key,
+            value: encoding.versioned(&synod_client::Versioned { value, version }),
+            revision,
+            lease_id: lease,
+            text,
+        }
     }
 }
 
@@ -260,8 +268,8 @@ impl Verbs for Verb {
         let (keyspace, printing) = (call.keyspace(), call.printing);
         let mut printer = printing.printer();
         match self {
-            Self::Import(import) => import.run(Collection::Keyspace(keyspace), printing).await?,
-            Self::Export(export) => export.run(Collection::Keyspace(keyspace)).await?,
+            Self::Import(import) => import.run(Collection::Keyspace(keyspace), call).await?,
+            Self::Export(export) => export.run(Collection::Keyspace(keyspace), call).await?,
             Self::Put { key, value, if_revision } => {
                 let mut put = keyspace.put(key, value.read()?);
                 if let Some(revision) = if_revision {

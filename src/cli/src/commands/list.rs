@@ -152,8 +152,8 @@ impl Verbs for Verb {
         let list = self.if_version().into_iter().fold(call.list(), List::if_version);
         let mut printer = printing.printer();
         match self {
-            Self::Import(import) => import.run(Collection::List(list), printing).await?,
-            Self::Export(export) => export.run(Collection::List(list)).await?,
+            Self::Import(import) => import.run(Collection::List(list), call).await?,
+            Self::Export(export) => export.run(Collection::List(list), call).await?,
             Self::Append { values, .. } => {
                 printer.result(&Position { position: list.append(values).await? }, "")?;
             }

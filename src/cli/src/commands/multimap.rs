@@ -128,8 +128,8 @@ impl Verbs for Verb {
         let map = expected.apply(call.multimap(), MultiMap::if_version);
         let mut printer = printing.printer();
         match self {
-            Self::Import(import) => import.run(Collection::MultiMap(map), printing).await?,
-            Self::Export(export) => export.run(Collection::MultiMap(map)).await?,
+            Self::Import(import) => import.run(Collection::MultiMap(map), call).await?,
+            Self::Export(export) => export.run(Collection::MultiMap(map), call).await?,
             Self::Add(Values { key, values }) => {
                 if values.is_empty() {
                     notice("warning: nothing to add: pass the values after the key");

@@ -124,8 +124,8 @@ impl Verbs for Verb {
         let set = expected.apply(call.set(), Set::if_version);
         let mut printer = printing.printer();
         match self {
-            Self::Import(import) => import.run(Collection::Set(set), printing).await?,
-            Self::Export(export) => export.run(Collection::Set(set)).await?,
+            Self::Import(import) => import.run(Collection::Set(set), call).await?,
+            Self::Export(export) => export.run(Collection::Set(set), call).await?,
             Self::Add { item, ttl } => {
                 let mut add = set.add(item.element);
                 if let Some(ttl) = ttl.ttl {

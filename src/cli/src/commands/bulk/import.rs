@@ -1,25 +1,32 @@
 //! The verb `import`.
 //!
-//! A thread reads batches. Each batch is complete before the next one starts, so after an error or a signal, there is one line
-//! before which everything was written.
+//! It checks the whole file, and then writes batches. Each batch is complete before the next one starts, so after an error of
+//! the group or a signal, there is one line before which everything was written.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::io::Read as _;
 use std::path::PathBuf;
 
 use futures::future::join_all;
+use jiff::Timestamp;
 use serde::Serialize;
 use synod_client::ErrorCode;
-use tokio::sync::mpsc;
 
-use super::format::Layout;
-use super::reader::{Numbering, Reader};
-use super::{BadLine, Collection, Record};
+use super::entry::{EXPIRES_AT, Entry, KEY_EXPIRES_AT, LIST_EXPIRES_AT, TTL_LEFT, until};
+use super::format::{Layout, Syntax};
+use super::settings::{self, Settings};
+use super::source::Source;
+use super::{Collection, accept_losses, capacity, excerpt};
+use crate::commands::verbs::Call;
 use crate::exit::{Exit, Failure};
-use crate::output::Printing;
+use crate::progress::notice;
 use crate::stop::Stop;
 use crate::{files, progress};
+
+/// Maximum size of an input that is not a regular file, and so might have no end.
+const PIPE_BYTES_MAX: u64 = 1 << 30;
 
 /// A batch ends with this number of entries, or at this size.
 const BATCH_ENTRIES: usize = 4_096;
@@ -27,6 +34,23 @@ const BATCH_BYTES: usize = 4 << 20;
 
 /// Number of entries in a request that groups accept by default.
 const REQUEST_ENTRIES: usize = 128;
+
+/// The columns of listings that the group assigns. An import skips them without a warning.
+const ASSIGNED: [&str; 10] = [
+    "version",
+    "revision",
+    "index",
+    "sequence",
+    "deliveries",
+    "receipt",
+    "excused",
+    "pushed_at",
+    "age_ms",
+    "due_in_ms",
+];
+
+/// Maximum number of warnings about skipped columns.
+const WARNINGS_MAX: usize = 16;
 
 #[derive(clap::Args)]
 #[group(skip)]
@@ -37,9 +61,9 @@ pub(in crate::commands) struct Import {
     file: Option<PathBuf>,
     #[command(flatten)]
     layout: Layout,
-    /// Skip the entries before this line, to resume an import or to skip a title. In a JSON array or with --format document, the number of an item.
-    #[arg(long, value_name = "NUMBER", default_value_t = 1, hide_default_value = true)]
-    from_line: u64,
+    /// Import although something is lost, for example because a cache evicts entries. A warning names the loss.
+    #[arg(long)]
+    allow_loss: bool,
 }
 
 #[derive(Serialize)]
@@ -47,169 +71,244 @@ struct Imported {
     imported: u64,
 }
 
-/// Why an import has ended early.
-struct Interruption {
-    /// All entries before this line were written.
-    line: u64,
-    failure: Failure,
+/// What the check of a file has found.
+#[derive(Default)]
+struct Survey {
+    settings: Option<Settings>,
+    /// When the list expires, if the file is that of a list.
+    parent_expires_at: Option<Timestamp>,
+    losses: Vec<String>,
 }
 
-type Batch = (Numbering, Result<Vec<Record>, BadLine>);
+/// What has become of the entries.
+#[derive(Default)]
+struct Counts {
+    stored: Cell<u64>,
+    duplicates: Cell<u64>,
+    expired: u64,
+}
+
+/// Why an import has ended early.
+struct Interruption {
+    /// All entries before this one were written.
+    number: u64,
+    failure: Failure,
+}
 
 impl Import {
     pub(in crate::commands) async fn run(
         self,
         collection: Collection,
-        printing: Printing,
+        call: Call<'_>,
     ) -> Result<(), Failure> {
-        let Self { file, mut layout, from_line, .. } = self;
-        layout.set_file(file.as_deref());
-        let (columns, file) = (layout.rename(collection.columns())?, files::open(file.as_deref())?);
-        let (sender, mut batches) = mpsc::channel(1);
-        let reading = std::thread::spawn(move || {
-            let read = match Reader::new(file, layout, columns, from_line) {
-                Ok(mut reader) => match read_batches(&mut reader, &sender) {
-                    Ok(()) => Ok(reader.detected_format()),
-                    Err(bad) => Err((reader.numbering(), bad)),
-                },
-                Err(bad) => Err((Numbering::LINES, bad)),
-            };
-            // An error means that the import has ended.
-            read.map_err(|(numbering, bad)| sender.blocking_send((numbering, Err(bad)))).ok().flatten()
+        let Self { file, layout, allow_loss, .. } = self;
+        let (is_detected, from_line) = (layout.format.is_none(), layout.from_line);
+        let columns = layout.rename(collection.columns()).map_err(Failure::usage)?;
+        let input = files::open(file.as_deref())?;
+        let mut stop = Stop::new()?;
+        let reading = tokio::task::spawn_blocking(move || -> Result<_, Failure> {
+            let source =
+                Source::new(read_all(input)?, file.as_deref(), &layout, columns).map_err(Failure::usage)?;
+            Ok((Survey::of(&source, &layout).map_err(Failure::usage)?, source))
         });
-        let (mut stop, progress) = (Stop::new()?, progress::entries());
-        let (mut imported, mut next_line, mut numbering) = (0, from_line, Numbering::LINES);
-        let duplicates = Cell::new(0);
-        let interruption = loop {
-            let batch = tokio::select! {
-                biased;
-                exit = stop.requested() => break Some(Interruption { line: next_line, failure: Failure::new(exit, "stopped") }),
-                batch = batches.recv() => batch,
-            };
-            let Some(batch) = batch else { break None };
-            numbering = batch.0;
-            let records = match batch.1 {
-                Err(BadLine { line, problem }) => {
-                    break Some(Interruption { line, failure: Failure::usage(problem) });
-                }
-                Ok(records) => records,
-            };
-            next_line = records.last().map_or(next_line, |last| last.line + 1);
-            let (written, interruption) = write_batch(&collection, records, &duplicates).await;
-            imported += written;
-            progress.set_position(imported);
-            if interruption.is_some() {
-                break interruption;
-            }
-        };
-        drop(progress);
-        if interruption.is_none() {
-            let fault =
-                |_| Failure::new(Exit::FAULT, format!("cannot read the file after {imported} entries"));
-            if let Some(format) = reading.join().map_err(fault)?.filter(|_| printing.is_text()) {
-                progress::notice(&format!("note: read the file as {format}"));
-            }
+        let (survey, source) = stop.or(async { reading.await.map_err(unreadable)? }).await?;
+        let Survey { settings, parent_expires_at, mut losses } = survey;
+        let settings = settings.unwrap_or_default();
+        let pauses = settings.paused;
+        let stored = call.stored_options().await?.and_then(|options| options.of_type);
+        let mut options = settings.new_options(call, stored.as_ref())?;
+        let entries =
+            || source.entries().flatten().filter(|entry| entry.settings.is_none() && !entry.has_lease);
+        let live = entries().filter(|entry| !entry.has_expired(Timestamp::now()));
+        losses.extend(
+            stop.or(capacity::loss(&collection, call, stored.as_ref().or(options.as_ref()), live)).await?,
+        );
+        if let Collection::List(list) = &collection
+            && parent_expires_at.is_some()
+            && from_line <= 1
+            && list.len().await? > 0
+        {
+            losses
+                .push("the values that the list has already would expire with those of the file".to_owned());
         }
-        let skipped = duplicates.get();
-        if skipped > 0 {
-            progress::notice(&format!("warning: skipped {skipped} messages whose IDs are in use"));
+        accept_losses(&losses, allow_loss, "import")?;
+
+        // Options come last, or a default TTL would apply to entries without one. But a used stream cannot change its retention.
+        match &collection {
+            Collection::Stream(_) => settings::store(call, options.take()).await?,
+            Collection::Queue(queue) if pauses => {
+                queue.pause().await?;
+                notice(&format!("note: queue {:?} is now paused, as in the file", call.name));
+            }
+            _ => {}
         }
-        let stored = imported - skipped;
+        let mut counts = Counts::default();
+        let written = write_all(&collection, entries(), &mut stop, &mut counts).await;
+        if is_detected && written.is_ok() && call.printing.is_text() {
+            notice(&format!("note: read the file as {}", source.describe()));
+        }
+        let imported = counts.report();
         let printed =
-            printing.printer().result(&Imported { imported: stored }, &format!("imported {stored} entries"));
-        interruption.map_or(printed, |interruption| {
-            Err(interruption.explain(numbering, imported, from_line, &collection))
-        })
+            call.printing.printer().result(&Imported { imported }, &format!("imported {imported} entries"));
+        // Also after an interruption, the values of a list must not outlive their TTL.
+        if let (Collection::List(list), Some(end)) = (&collection, parent_expires_at.filter(|_| imported > 0))
+        {
+            let expired = list.expire(Some(until(Timestamp::now(), end))).await;
+            expired
+                .or_else(|error| if written.is_ok() { Err(incomplete(error, "its TTL")) } else { Ok(()) })?;
+        }
+        written.map_err(|interruption| interruption.explain(source.unit(), imported, &collection))?;
+        settings::store(call, options).await.map_err(|error| incomplete(error, "the options of the file"))?;
+        printed
+    }
+}
+
+fn incomplete(error: synod_client::Error, missing: &str) -> Failure {
+    Failure::from(error).hint(format!(
+        "all entries were written, but the primitive might lack {missing}: do not repeat the import"
+    ))
+}
+
+fn unreadable(error: impl std::fmt::Display) -> Failure {
+    Failure::new(Exit::FAULT, format!("cannot read the file: {error}"))
+}
+
+fn read_all(input: File) -> Result<Vec<u8>, Failure> {
+    let limit = input.metadata().map_err(unreadable)?.len().max(PIPE_BYTES_MAX);
+    let mut bytes = Vec::new();
+    if input.take(limit + 1).read_to_end(&mut bytes).map_err(unreadable)? as u64 > limit {
+        return Err(Failure::usage("the input is larger than 1 GiB: save it to a file, and import that"));
+    }
+    Ok(bytes)
+}
+
+impl Survey {
+    /// Fails at the first invalid entry.
+    fn of(source: &Source, layout: &Layout) -> Result<Self, String> {
+        let (mut survey, mut skipped) = (Self::default(), BTreeSet::new());
+        let (mut leased, mut has_values) = (Vec::new(), None);
+        for entry in source.entries() {
+            let entry = entry?;
+            leased.extend(entry.has_lease.then(|| excerpt(&entry.cells[0])));
+            has_values = has_values.max(Some(!entry.cells[1].is_empty()));
+            survey.parent_expires_at = survey.parent_expires_at.max(entry.parent_expires_at);
+            survey.settings = entry.settings.or(survey.settings);
+            for name in entry.skipped {
+                let is_ttl = [EXPIRES_AT, KEY_EXPIRES_AT, LIST_EXPIRES_AT, TTL_LEFT].contains(&name.as_str());
+                if is_ttl && skipped.insert(name.clone()) {
+                    survey.losses.push(format!("this type has no {name}, so the entries would not expire"));
+                } else if skipped.len() < WARNINGS_MAX
+                    && !ASSIGNED.contains(&name.as_str())
+                    && skipped.insert(name.clone())
+                {
+                    notice(&format!(
+                        "warning: skipped the column {}; --columns selects columns without a warning",
+                        excerpt(name)
+                    ));
+                }
+            }
+        }
+        if let Some(key) = leased.first() {
+            let count = leased.len();
+            survey.losses.push(format!(
+                "{count} keys that have a lease are left out, such as {key}, because they would never expire"
+            ));
+        }
+        if layout.format == Some(Syntax::Etcdctl) && has_values == Some(false) {
+            survey.losses.push(
+                "no entry has a value, as with `etcdctl get --keys-only`, so stored values become empty"
+                    .to_owned(),
+            );
+        }
+        Ok(survey)
+    }
+}
+
+impl Counts {
+    /// Prints what was skipped, and returns the number of stored entries.
+    fn report(self) -> u64 {
+        if self.duplicates.get() > 0 {
+            notice(&format!("warning: skipped {} messages whose IDs are in use", self.duplicates.get()));
+        }
+        if self.expired > 0 {
+            notice(&format!(
+                "warning: skipped {} entries that have expired, or that expire before they are due",
+                self.expired
+            ));
+        }
+        self.stored.get()
     }
 }
 
 impl Interruption {
-    fn explain(
-        self,
-        numbering: Numbering,
-        imported: u64,
-        from_line: u64,
-        collection: &Collection,
-    ) -> Failure {
-        let Self { line, failure: Failure { exit, message, hint } } = self;
-        let Numbering { unit, resume } = numbering;
-        let message = format!("{unit} {line}: {message}");
+    fn explain(self, unit: &str, imported: u64, collection: &Collection) -> Failure {
+        let Self { number, failure: Failure { exit, message, hint } } = self;
+        let written = format!("all entries before {unit} {number} were written");
         let hint = if exit == Exit::AMBIGUOUS && collection.appends() {
-            format!(
-                "all entries before {unit} {line} were written, and up to {REQUEST_ENTRIES} more might be: check the last ones, then \
-                 resume with {resume}"
-            )
+            Some(format!(
+                "{written}, and up to {REQUEST_ENTRIES} more might be: check the last ones, then resume with --from-line"
+            ))
         } else if imported > 0 {
-            format!(
-                "all entries before {unit} {line} were written: resume with {resume} {}",
-                line.max(from_line)
-            )
+            Some(format!("{written}: resume with --from-line {number}"))
         } else {
-            return Failure { exit, message, hint };
+            hint
         };
-        Failure::new(exit, message).hint(hint)
+        Failure { exit, message: format!("{unit} {number}: {message}"), hint }
     }
 }
 
-/// Sends the entries of a file, up to its first bad line.
-fn read_batches(reader: &mut Reader<File>, sender: &mpsc::Sender<Batch>) -> Result<(), BadLine> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
-    loop {
-        let has_more = reader.next().map(|record| {
-            bytes += record.iter().flat_map(|record| &record.cells).map(bytes::Bytes::len).sum::<usize>();
-            record.map(|record| batch.push(record)).is_some()
-        });
-        let is_full = batch.len() >= BATCH_ENTRIES || bytes >= BATCH_BYTES;
-        if has_more == Ok(true) && !is_full && !reader.is_drained() {
-            continue;
-        }
-        if sender.blocking_send((reader.numbering(), Ok(std::mem::take(&mut batch)))).is_err() || !has_more? {
-            return Ok(());
-        }
-        bytes = 0;
-    }
-}
-
-/// Returns the number of written entries including duplicates, and the first one that has failed.
-async fn write_batch(
+async fn write_all(
     collection: &Collection,
-    records: Vec<Record>,
-    duplicates: &Cell<u64>,
-) -> (u64, Option<Interruption>) {
-    let mut lanes = BTreeMap::<u64, Vec<Record>>::new();
-    for record in records {
-        lanes.entry(collection.lane(&record.cells)).or_default().push(record);
+    entries: impl Iterator<Item = Entry>,
+    stop: &mut Stop,
+    counts: &mut Counts,
+) -> Result<(), Interruption> {
+    let (mut entries, progress) = (entries.peekable(), progress::entries());
+    while let Some(&Entry { number, .. }) = entries.peek() {
+        if let Some(exit) = futures::FutureExt::now_or_never(stop.requested()) {
+            return Err(Interruption { number, failure: Failure::new(exit, "stopped") });
+        }
+        let (mut lanes, mut bytes) = (BTreeMap::<u64, Vec<Entry>>::new(), 0);
+        for entry in entries.by_ref().take(BATCH_ENTRIES) {
+            bytes += entry.bytes();
+            if entry.has_expired(Timestamp::now()) {
+                counts.expired += 1;
+            } else {
+                lanes.entry(collection.lane(&entry)).or_default().push(entry);
+            }
+            if bytes >= BATCH_BYTES {
+                break;
+            }
+        }
+        let results = join_all(lanes.values().map(|lane| write_lane(collection, lane, counts))).await;
+        results.into_iter().filter_map(Result::err).min_by_key(|failed| failed.number).map_or(Ok(()), Err)?;
+        progress.set_position(counts.stored.get());
     }
-    let results = join_all(lanes.values().map(|lane| write_lane(collection, lane, duplicates))).await;
-    let written = results.iter().map(|(written, _)| *written as u64).sum();
-    (written, results.into_iter().filter_map(|(_, failed)| failed).min_by_key(|failed| failed.line))
+    Ok(())
 }
 
 /// Writes entries in their order, up to the first one that fails.
 async fn write_lane(
     collection: &Collection,
-    lane: &[Record],
-    duplicates: &Cell<u64>,
-) -> (usize, Option<Interruption>) {
-    let (mut left, mut most) = (lane, REQUEST_ENTRIES);
+    mut left: &[Entry],
+    counts: &Counts,
+) -> Result<(), Interruption> {
+    let mut most = REQUEST_ENTRIES;
     while let Some(first) = left.first() {
         let (request, later) = left.split_at(collection.request_len(left, most));
         match collection.write(request).await {
-            Ok(skipped) => {
-                duplicates.update(|count| count + skipped as u64);
+            Ok(duplicates) => {
+                let stored = request.iter().filter(|entry| entry.has_data()).count() - duplicates;
+                counts.stored.update(|count| count + stored as u64);
+                counts.duplicates.update(|count| count + duplicates as u64);
                 left = later;
             }
             // Smaller requests find the entry that is rejected, and fit into lower limits of the group.
             Err(error) if request.len() > 1 && is_about_entries(&error) => most = request.len() / 2,
-            Err(error) => {
-                return (
-                    lane.len() - left.len(),
-                    Some(Interruption { line: first.line, failure: error.into() }),
-                );
-            }
+            Err(error) => return Err(Interruption { number: first.number, failure: error.into() }),
         }
     }
-    (lane.len(), None)
+    Ok(())
 }
 
 fn is_about_entries(error: &synod_client::Error) -> bool {

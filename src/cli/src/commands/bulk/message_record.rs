@@ -1,189 +1,123 @@
 //! The column `message_record` of a queue: the ID, the headers, the state and the history of a message, as one JSON object.
-//!
-//! Two kinds of entries have no message: the settings of the queue, and the duplicate window of a finished job.
 
 use std::time::{Duration, SystemTime};
 
-use bytes::Bytes;
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use synod_client::DeliveryFailure;
 use synod_client::internal::DuplicateWindow;
 use synod_client::queue::{JobInfo, JobRecord, JobState};
 
-use super::excerpt;
-use super::queue_settings::Settings;
-use crate::commands::message_state::{Cause, is_chosen, parse_cause, parse_state};
-use crate::output;
+use super::entry::{after, until};
+use super::settings::Settings;
+use crate::commands::message_state::{Cause, parse_cause, parse_state};
 
-pub(super) const COLUMN: &str = "message_record";
-
-/// The state of an entry that has only a duplicate window, until `due_in_ms`.
+/// The state of an entry that has only the duplicate window of a message, until `due_at`.
 const FINISHED: &str = "finished";
 
-/// Which messages of a queue a file has.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::commands) enum Scope {
-    /// The ready ones. They have no assigned IDs, so each import adds them again.
-    Ready,
-    All,
-    /// Also the entries without a message.
-    Full,
-}
-
-/// Where an import adds a message.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Place {
-    #[default]
-    Ready,
-    Delayed(Duration),
-    Dead,
-    /// Nowhere: its ID gets a duplicate window of this many milliseconds.
-    Finished(u64),
-    Settings(Settings),
-}
-
-impl Place {
-    /// Entries for which this is equal can be in one request.
-    pub(super) const fn shared(self) -> Self {
-        if matches!(self, Self::Finished(_)) { Self::Finished(0) } else { self }
-    }
-}
-
-/// The fields have the same names as in listings.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Fields {
+pub(super) struct MessageRecord {
     #[serde(skip_serializing_if = "String::is_empty")]
     message_id: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     headers: Vec<(String, String)>,
     state: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    due_in_ms: Option<u64>,
+    due_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pushed_at: Option<String>,
+    pushed_at: Option<Timestamp>,
     deliveries: u32,
     excused: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     last_error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    failed_at: Option<String>,
+    failed_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    settings: Option<Settings>,
+    /// Exports of 0.1.3 have this instead of `due_at`.
+    #[serde(skip_serializing)]
+    due_in_ms: Option<u64>,
+    /// Exports of 0.1.3 have the settings of the queue here.
+    #[serde(skip_serializing)]
+    settings: Option<Map<String, Value>>,
 }
 
-pub(super) fn write_settings(settings: Settings) -> Bytes {
-    output::json_line(&serde_json::json!({ "settings": settings })).unwrap_or_default().into()
-}
-
-pub(super) fn write_window(DuplicateWindow { id, left_ms }: DuplicateWindow) -> Bytes {
-    let fields = serde_json::json!({ "message_id": id, "state": FINISHED, "due_in_ms": left_ms });
-    output::json_line(&fields).unwrap_or_default().into()
-}
-
-/// Returns the cell of a message.
-pub(super) fn write(job: &JobInfo, scope: Scope) -> Bytes {
-    let JobRecord { id, headers, pushed, deliveries, excused, last_error, last_failure, .. } =
-        job.record.clone();
-    let keeps_id = scope != Scope::Ready || is_chosen(&id);
-    if !keeps_id && headers.is_empty() && last_error.is_none() {
-        return Bytes::new();
+impl MessageRecord {
+    pub(super) fn of_job(JobInfo { record, state, due_in, .. }: JobInfo) -> Self {
+        let time = |time: SystemTime| Timestamp::try_from(time).ok();
+        Self {
+            message_id: record.id,
+            headers: record.headers,
+            state: Some(state.to_string()),
+            due_at: due_in.map(|left| after(Timestamp::now(), left)),
+            pushed_at: record.pushed.and_then(time),
+            deliveries: record.deliveries,
+            excused: record.excused,
+            last_error: record.last_error,
+            failed_at: record.last_failure.and_then(|failure| time(failure.time)),
+            cause: record.last_failure.map(|failure| Cause::from(failure).cause.to_owned()),
+            ..Self::default()
+        }
     }
-    let (failed_at, cause) =
-        last_failure.map(Cause::from).map(|it| (it.failed_at, it.cause.to_owned())).unzip();
-    let fields = Fields {
-        message_id: if keeps_id { id } else { String::new() },
-        headers,
-        state: Some(job.state.to_string()),
-        due_in_ms: job.due_in.map(output::millis),
-        pushed_at: pushed.map(output::time),
-        deliveries,
-        excused,
-        last_error,
-        failed_at,
-        cause,
-        settings: None,
-    };
-    output::json_line(&fields).unwrap_or_default().into()
-}
 
-pub(super) fn read(cell: &[u8]) -> Result<(Place, JobRecord), String> {
-    if cell.is_empty() {
-        return Ok(Default::default());
+    pub(super) fn of_window(DuplicateWindow { id, left_ms }: DuplicateWindow) -> Self {
+        let due_at = Some(after(Timestamp::now(), Duration::from_millis(left_ms)));
+        Self { message_id: id, state: Some(FINISHED.to_owned()), due_at, ..Self::default() }
     }
-    let fields = serde_json::from_slice::<Fields>(cell).map_err(|error| {
-        // The error can quote any part of the cell, and ends with a position within it.
-        let error = error.to_string();
-        error.split(" at line ").next().unwrap_or_default().chars().take(200).collect::<String>()
-    });
-    fields.and_then(Fields::restore).map_err(|problem| format!("invalid {COLUMN}: {problem}"))
-}
 
-impl Fields {
-    fn restore(self) -> Result<(Place, JobRecord), String> {
-        let mut record = JobRecord::default();
-        record.id = self.message_id;
+    /// Checks a record of a file, and converts the fields of 0.1.3.
+    pub(super) fn normalize(mut self, now: Timestamp) -> Result<(Option<Self>, Option<Settings>), String> {
         if let Some(settings) = self.settings {
-            return Ok((Place::Settings(settings), record));
-        } else if self.state.as_deref() == Some(FINISHED) {
-            return Ok((Place::Finished(self.due_in_ms.unwrap_or(0)), record));
+            return Ok((None, Some(Settings::of_queue(settings)?)));
         }
-        let state = self.state.as_deref().map_or(Ok(JobState::Ready), parse_state);
-        let state = state.map_err(|allowed| format!("unknown state: {allowed}"))?;
-        let place = match (state, self.due_in_ms) {
-            (JobState::Dead, _) => Place::Dead,
-            (JobState::Running, _) | (_, None | Some(0)) => Place::Ready,
-            // With whole seconds, neighbors can share a request.
-            (_, Some(ms)) => Place::Delayed(Duration::from_secs(ms.div_ceil(1_000))),
-        };
-        let is_interrupted = state == JobState::Running && self.excused < self.deliveries;
+        if let Some(state) = self.state.as_deref().filter(|state| *state != FINISHED) {
+            parse_state(state).map_err(|allowed| format!("unknown state: {allowed}"))?;
+        }
+        self.due_at = self.due_at.or(self.due_in_ms.map(|ms| after(now, Duration::from_millis(ms))));
+        Ok((Some(self), None))
+    }
+
+    fn is(&self, state: JobState) -> bool {
+        self.state.as_deref().map(parse_state) == Some(Ok(state))
+    }
+
+    pub(super) fn headers(&self) -> &[(String, String)] {
+        &self.headers
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.state.as_deref() == Some(FINISHED)
+    }
+
+    pub(super) fn is_dead(&self) -> bool {
+        self.is(JobState::Dead)
+    }
+
+    /// When the message becomes ready. A running one is ready at once, because its worker cannot acknowledge the copy.
+    pub(super) fn due_at(&self) -> Option<Timestamp> {
+        self.due_at.filter(|_| !(self.is(JobState::Running) || self.is_dead() || self.is_finished()))
+    }
+
+    /// The duplicate window of a finished message, unless it has ended.
+    pub(super) fn window(&self, now: Timestamp) -> Option<DuplicateWindow> {
+        let left = until(now, self.due_at.filter(|end| *end > now)?);
+        Some(DuplicateWindow { id: self.message_id.clone(), left_ms: crate::output::millis(left) })
+    }
+
+    /// The delivery of a running message does not count toward the maximum.
+    pub(super) fn to_job(&self) -> JobRecord {
         let cause = parse_cause(self.cause.as_deref().unwrap_or_default());
-        let failed = self.failed_at.as_deref().map(time).transpose()?;
-        record.headers = self.headers;
-        record.pushed = self.pushed_at.as_deref().map(time).transpose()?;
+        let mut record = JobRecord::default();
+        record.id.clone_from(&self.message_id);
+        record.headers.clone_from(&self.headers);
+        record.pushed = self.pushed_at.map(SystemTime::from);
         record.deliveries = self.deliveries;
-        record.excused = self.excused + u32::from(is_interrupted);
-        record.last_error = self.last_error;
-        record.last_failure = failed.map(|failed| DeliveryFailure::new(failed, cause));
-        Ok((place, record))
-    }
-}
-
-fn time(text: &str) -> Result<SystemTime, String> {
-    let parsed = text.parse::<jiff::Timestamp>().ok().filter(|time| *time >= jiff::Timestamp::UNIX_EPOCH);
-    parsed.map(SystemTime::from).ok_or_else(|| {
-        format!("invalid time {}: use one like \"2026-03-01T12:00:00Z\"", excerpt(text.as_bytes()))
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn state_selects_the_place_and_a_running_delivery_is_excused() {
-        let later = Place::Delayed(Duration::from_secs(2));
-        for (state, expected) in
-            [("running", (Place::Ready, 2)), ("retrying", (later, 1)), ("dead", (Place::Dead, 1))]
-        {
-            let cell = format!(r#"{{"state":"{state}","due_in_ms":1001,"deliveries":3,"excused":1}}"#);
-            let (place, record) = read(cell.as_bytes()).unwrap();
-            assert_eq!((place, record.excused), expected, "{state}");
-        }
-    }
-
-    #[test]
-    fn invalid_record_is_rejected_with_its_cause() {
-        for (cell, cause) in [
-            (r#"{"id":"a"}"#, "message_id"),
-            (r#"{"state":"done"}"#, "use ready"),
-            (r#"{"pushed_at":"yesterday"}"#, "\"yesterday\""),
-            (r#"{"deliveries":-1}"#, "-1"),
-        ] {
-            let problem = read(cell.as_bytes()).unwrap_err();
-            assert!(problem.contains(cause) && !problem.contains("line 1"), "{problem}");
-        }
+        record.excused =
+            self.excused + u32::from(self.is(JobState::Running) && self.excused < self.deliveries);
+        record.last_error.clone_from(&self.last_error);
+        record.last_failure = self.failed_at.map(|failed| DeliveryFailure::new(failed.into(), cause));
+        record
     }
 }

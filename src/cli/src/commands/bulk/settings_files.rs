@@ -1,33 +1,34 @@
 //! `.env` and `.properties` files. Values stay as they are written: no variable is expanded.
 
-use std::io::Read;
-
+use adotenv::{Dialect, SingleEscapes};
 use java_properties::{LineContent, PropertiesIter};
 
-use super::lines::Lines;
-use super::{BadLine, Record};
+use super::entry::{Row, pair};
 use crate::progress;
 
 /// The parsers keep a whole file in memory, at many times its size.
 const FILE_BYTES_MAX: usize = 1 << 20;
 
-/// Returns the file, with LF after each line.
-fn text(lines: &mut Lines<impl Read>) -> Result<String, BadLine> {
-    let bad = |line, problem: &str| BadLine { line, problem: problem.to_owned() };
-    let bytes = lines.rest(FILE_BYTES_MAX)?;
-    let bytes = bytes.ok_or_else(|| bad(1, "the file is larger than 1 MiB: split it, or use JSON or CSV"))?;
-    let text = str::from_utf8(&bytes).map_err(|error| {
-        let ends = bytes.iter().take(error.valid_up_to()).filter(|byte| **byte == b'\n').count();
-        bad(ends as u64 + 1, "the text is not UTF-8: save the file as UTF-8")
-    })?;
+/// The strict grammar, with the additions of dotenv and godotenv.
+const DIALECT: Dialect = Dialect::PORTABLE
+    .with_backticks(true)
+    .with_quoted_comments(true)
+    .with_single_escapes(SingleEscapes::Quote);
+
+/// Returns the file with LF after each line.
+fn normalized(text: &str) -> Result<String, String> {
+    if text.len() > FILE_BYTES_MAX {
+        return Err("the file is larger than 1 MiB: split it, or use JSON or CSV".to_owned());
+    }
     Ok(text.replace("\r\n", "\n").replace('\r', "\n") + "\n")
 }
 
-pub(super) fn env(lines: &mut Lines<impl Read>) -> Result<Vec<Record>, BadLine> {
-    let text = text(lines)?;
-    let document = adotenv::parse_strict(&text).map_err(|error| BadLine {
-        line: error.line() as u64,
-        problem: format!("expected NAME=value, or NAME=\"value\": {}", error.message()),
+pub(super) fn env(text: &str) -> Result<Vec<(u64, Row)>, String> {
+    let text = normalized(text)?;
+    let document = adotenv::parse_strict_with(&text, DIALECT).map_err(|error| {
+        let expected =
+            "expected NAME=value or NAME=\"value\", with letters, digits, \"_\", \".\" or \"-\" in the name";
+        format!("line {}: {expected}: {}", error.line(), error.message())
     })?;
     let mut bare = document.entries().filter(|entry| entry.value().is_none());
     if let Some(first) = bare.next() {
@@ -37,10 +38,10 @@ pub(super) fn env(lines: &mut Lines<impl Read>) -> Result<Vec<Record>, BadLine> 
             first.line()
         ));
     }
-    let records = document.entries().filter_map(|entry| {
-        Some(Record::of_key(entry.line() as u64, entry.key().to_owned(), entry.value()?.to_owned()))
+    let rows = document.entries().filter_map(|entry| {
+        Some((entry.line() as u64, pair(entry.key().to_owned(), entry.value()?.to_owned())))
     });
-    Ok(records.collect())
+    Ok(rows.collect())
 }
 
 /// Decodes the pairs of escapes that Java writes for characters such as emoji. The parser rejects them.
@@ -67,26 +68,26 @@ fn without_surrogate_pairs(text: &str) -> String {
     decoded
 }
 
-pub(super) fn properties(lines: &mut Lines<impl Read>) -> Result<Vec<Record>, BadLine> {
-    let text = without_surrogate_pairs(&text(lines)?);
+pub(super) fn properties(text: &str) -> Result<Vec<(u64, Row)>, String> {
+    let text = without_surrogate_pairs(&normalized(text)?);
     let is_comment = Vec::from_iter(text.lines().map(|line| line.trim_ascii_start().starts_with(['#', '!'])));
-    let mut records = Vec::new();
+    let mut rows = Vec::new();
     for parsed in PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8) {
         match parsed.map_err(|error| error.line_number().unwrap_or(1)) {
             Ok(parsed) => {
                 let line = parsed.line_number() as u64;
                 if let LineContent::KVPair(key, value) = parsed.consume_content() {
-                    records.push(Record::of_key(line, key, value));
+                    rows.push((line, pair(key, value)));
                 }
             }
             // Unlike Java, the parser also decodes comments.
             Err(line) if is_comment.get(line.saturating_sub(1)) == Some(&true) => {}
             Err(line) => {
-                let problem =
-                    r"invalid \u escape: write the character itself, or \\ for a backslash".to_owned();
-                return Err(BadLine { line: line as u64, problem });
+                return Err(format!(
+                    r"line {line}: invalid \u escape: write the character itself, or \\ for a backslash"
+                ));
             }
         }
     }
-    Ok(records)
+    Ok(rows)
 }

@@ -1,147 +1,91 @@
-//! Entries as YAML: the items of a sequence, or documents. Each is converted to JSON, with the limits of a manifest.
+//! Converts YAML to JSON with the same meaning.
 
 use std::fmt;
-use std::io::Read;
-use std::sync::Once;
 
-use serde::de::{
-    self, Deserialize as _, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor,
-};
-use serde_json::Value;
+use serde::de::{self, Deserialize as _, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::json;
+use serde_yaml::Value;
 use synod_api::v1alpha1::manifest::DOCUMENT_BYTES_MAX;
 
-use super::lines::Lines;
-use super::{BadLine, Column};
-use crate::progress;
+use super::entry::Columns;
+use super::json_format::{WHOLE, fields, parts};
 
-/// The indentation of a line that starts an item.
-fn item_at(line: &[u8]) -> Option<usize> {
-    let rest = line.trim_ascii_start();
-    matches!(rest, [b'-'] | [b'-', b' ', ..]).then_some(line.len() - rest.len())
+/// Whether a text starts like a list, a document or `name: value`. `NAME="a: b"` does not.
+pub(super) fn is_start(text: &str) -> bool {
+    let mut lines = text.split(['\r', '\n']).map(str::trim);
+    let line = lines.find(|line| !line.is_empty() && !line.starts_with('#')).unwrap_or_default();
+    let name = line.split_once(": ").map(|(name, _)| name).or(line.strip_suffix(':'));
+    matches!(line.split(' ').next(), Some("-" | "---" | "%YAML"))
+        || name.is_some_and(|name| !name.contains(['=', '{', '[', ',', ';', '\t']))
 }
 
-fn is_separator(line: &[u8]) -> bool {
-    line.trim_ascii_end() == b"---"
-}
-
-/// Whether a file starts like a list, a series of documents, or one entry.
-pub(super) fn is_start(columns: &[Column], line: &[u8]) -> bool {
-    let is_field = |column: &Column| {
-        let rest = line.strip_prefix(column.name.as_bytes());
-        rest.is_some_and(|rest| rest.strip_prefix(b"_base64").unwrap_or(rest).starts_with(b": "))
-    };
-    item_at(line).is_some() || is_separator(line) || columns.iter().any(is_field)
-}
-
-/// Whether a line is like `name: value` or `name:`, outside of brackets.
-pub(super) fn is_setting(line: &[u8]) -> bool {
-    !matches!(line.trim_ascii_start(), [b'{' | b'[', ..])
-        && (line.ends_with(b":") || line.windows(2).any(|pair| pair == b": "))
-}
-
-/// Splits a file into entries.
-#[derive(Default)]
-pub(super) struct Items {
-    /// The first line of the next entry.
-    ahead: Option<(u64, Vec<u8>)>,
-}
-
-impl Items {
-    /// Returns the next entry, and the line on which it starts. One before `first_line` can be too large, and is then cut off.
-    pub(super) fn next(
-        &mut self,
-        lines: &mut Lines<impl Read>,
-        first_line: u64,
-    ) -> Result<Option<(u64, Vec<u8>)>, BadLine> {
-        let (mut start, mut text, mut indentation) = (None, Vec::new(), None);
-        while let Some((line, next)) =
-            self.ahead.take().map_or_else(|| lines.next_of_yaml(), |ahead| Ok(Some(ahead)))?
-        {
-            if start.is_some()
-                && (is_separator(&next) || (indentation.is_some() && item_at(&next) == indentation))
-            {
-                self.ahead = Some((line, next));
-                break;
-            }
-            if start.is_none() {
-                if matches!(next.trim_ascii(), [] | [b'#', ..] | b"---" | b"[]") {
-                    continue;
-                }
-                (start, indentation) = (Some(line), item_at(&next));
-            }
-            if text.len() <= DOCUMENT_BYTES_MAX {
-                text.extend(next.into_iter().chain(*b"\n"));
-            }
-            if let Some(line) = start.filter(|start| *start >= first_line && text.len() > DOCUMENT_BYTES_MAX)
-            {
-                let problem = "the entry has more than 256 KiB of YAML: use JSON or CSV".to_owned();
-                return Err(BadLine { line, problem });
-            }
-        }
-        Ok(start.map(|start| (start, text)))
-    }
-}
-
-/// Returns the value of a text, and its JSON with the numbers as they are written.
-pub(super) fn parse(entry: &[u8]) -> Result<(Value, String), String> {
-    let text = std::str::from_utf8(entry).map_err(|_| "the text is not UTF-8: save the file as UTF-8")?;
-    // In YAML 1.1, these end a line.
+/// Returns one line of JSON for each document.
+pub(super) fn to_json(text: &str, columns: &Columns) -> Result<String, String> {
     if text.contains(['\u{85}', '\u{2028}', '\u{2029}']) {
         return Err(
-            "the entry has a Unicode line separator, which parsers of YAML read differently: use JSON"
+            "the file has a Unicode line separator, which parsers of YAML read differently: use JSON"
                 .to_owned(),
         );
     }
-    let invalid = |error: &dyn fmt::Display| format!("invalid YAML in the entry that starts here: {error}");
-    let parsed = synod_api::internal::parse_value(text).map_err(|error| invalid(&error))?;
-    let json = AsWritten(&parsed)
-        .deserialize(serde_yaml::Deserializer::from_str(text))
-        .map_err(|error| invalid(&error))?;
-    Ok((parsed, json))
+    // The reader of manifests explains the mistakes in a file that a person has written, and bounds the expansion of aliases.
+    if text.len() <= DOCUMENT_BYTES_MAX
+        && let Some(problem) = synod_api::internal::syntax_problem(text)
+    {
+        let line = problem.location.and_then(|at| at.line).unwrap_or(1);
+        return Err(format!("line {line}: invalid YAML: {}", problem.message));
+    }
+    let invalid = |error| format!("invalid YAML: {error}");
+    let documents = || serde_yaml::Deserializer::from_str(text);
+    let mut json = String::new();
+    for (first, second) in documents().zip(documents()) {
+        let parsed = Value::deserialize(first).map_err(invalid)?;
+        let cell_levels = match parsed {
+            Value::Null => continue,
+            Value::Sequence(_) => 2,
+            Value::Mapping(_) => 1,
+            _ => return Err("expected a YAML list or object: use --format lines for plain lines".to_owned()),
+        };
+        let cell_levels = if columns.names().any(|name| name == WHOLE) { 0 } else { cell_levels };
+        json += &AsWritten { parsed: &parsed, cell_levels }.deserialize(second).map_err(invalid)?;
+        json.push('\n');
+    }
+    Ok(json)
 }
 
-/// Returns an entry as JSON.
-pub(super) fn to_json(entry: &[u8]) -> Result<String, String> {
-    let (parsed, json) = parse(entry)?;
-    match (parsed, json.strip_prefix('[').and_then(|json| json.strip_suffix(']'))) {
-        (Value::Array(items), Some(item)) if items.len() == 1 => Ok(item.to_owned()),
-        (Value::Object(_), _) => Ok(json),
-        _ => {
-            Err("expected an item of a YAML list, or an object: use --format lines for plain lines"
-                .to_owned())
-        }
+/// Reads a parsed value again, because the parser has read 1.10 as 1.1, and +49 as 49.
+#[derive(Clone, Copy)]
+struct AsWritten<'a> {
+    parsed: &'a Value,
+    /// A scalar down to this level is a whole cell, and keeps its text. A deeper one is a part of JSON, and keeps its type.
+    cell_levels: i32,
+}
+
+impl<'a> AsWritten<'a> {
+    const fn child(self, parsed: &'a Value) -> Self {
+        Self { parsed, cell_levels: self.cell_levels - 1 }
     }
 }
-
-fn warn_of_merge_key() {
-    static WARNING: Once = Once::new();
-    WARNING.call_once(|| {
-        progress::notice(
-            "warning: the YAML merge key \"<<\" is read as an ordinary field: to import the merged fields, write them out",
-        );
-    });
-}
-
-/// Reads a parsed value again, as JSON with its order and its numbers as they are written. A parser reads 1.10 as 1.1, and
-/// 0x10 as 16.
-struct AsWritten<'a>(&'a Value);
 
 impl<'de> DeserializeSeed<'de> for AsWritten<'_> {
     type Value = String;
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<String, D::Error> {
-        match self.0 {
-            Value::Object(_) => from.deserialize_map(self),
-            Value::Array(_) => from.deserialize_seq(self),
-            Value::Null | Value::String(_) => IgnoredAny::deserialize(from).map(|_| self.0.to_string()),
-            Value::Bool(_) | Value::Number(_) => String::deserialize(from).map(|text| {
-                if serde_json::from_str::<IgnoredAny>(&text).is_ok() {
-                    text
-                } else {
-                    Value::from(text).to_string()
-                }
-            }),
-        }
+        let text = match self.parsed {
+            Value::Mapping(_) => return from.deserialize_map(self),
+            Value::Sequence(_) => return from.deserialize_seq(self),
+            Value::Tagged(_) => {
+                return Err(de::Error::custom("tags such as !name are not supported: remove the tag"));
+            }
+            _ => String::deserialize(from)?,
+        };
+        Ok(match self.parsed {
+            Value::Bool(_) | Value::Number(_) if self.cell_levels >= 0 => json!(text).to_string(),
+            Value::Number(_) if text.parse::<serde_json::Number>().is_ok() => text,
+            Value::Number(number) if !number.is_finite() => {
+                return Err(de::Error::custom(format!("JSON has no {text}: quote it")));
+            }
+            parsed => serde_json::to_string(parsed).map_err(de::Error::custom)?,
+        })
     }
 }
 
@@ -153,23 +97,33 @@ impl<'de> Visitor<'de> for AsWritten<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut from: A) -> Result<String, A::Error> {
-        let items = self.0.as_array().into_iter().flatten();
-        let items = items.filter_map(|item| from.next_element_seed(AsWritten(item)).transpose());
+        let items = self.parsed.as_sequence().into_iter().flatten();
+        let items = items.filter_map(|item| from.next_element_seed(self.child(item)).transpose());
         Ok(format!("[{}]", items.collect::<Result<Vec<_>, _>>()?.join(",")))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut from: A) -> Result<String, A::Error> {
-        let mut fields = Vec::new();
-        while let Some(name) = from.next_key::<String>()? {
-            let parsed = self
-                .0
-                .get(&name)
-                .ok_or_else(|| de::Error::custom(format!("put the name {name:?} in quotes")))?;
-            if name == "<<" && (parsed.is_object() || parsed.is_array()) {
-                warn_of_merge_key();
+        let (mut own, mut merged) = (Vec::new(), String::new());
+        for parsed in self.parsed.as_mapping().into_iter().flat_map(|mapping| mapping.values()) {
+            let name: String = from.next_key()?.unwrap_or_default();
+            let is_list_of_objects =
+                parsed.as_sequence().is_some_and(|all| all.iter().all(Value::is_mapping));
+            let value = from.next_value_seed(self.child(parsed))?;
+            match name.as_str() {
+                "<<" if parsed.is_mapping() => merged = format!("[{value}]"),
+                "<<" if is_list_of_objects => merged = value,
+                _ => own.push((json!(name).to_string(), value)),
             }
-            fields.push(format!("{}:{}", Value::from(name), from.next_value_seed(AsWritten(parsed))?));
         }
-        Ok(format!("{{{}}}", fields.join(",")))
+        // The fields of the object win over merged ones, and earlier merged ones over later ones.
+        for (name, value) in parts(&merged).flat_map(fields) {
+            if own.iter().all(|(other, _)| other != name) {
+                own.push((name.to_owned(), value.to_owned()));
+            }
+        }
+        Ok(format!(
+            "{{{}}}",
+            Vec::from_iter(own.iter().map(|(name, value)| format!("{name}:{value}"))).join(",")
+        ))
     }
 }

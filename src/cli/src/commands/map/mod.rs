@@ -126,8 +126,8 @@ impl Verbs for Verb {
         let map = call.map();
         let mut printer = printing.printer();
         match self {
-            Self::Import(import) => import.run(Collection::Map(map), printing).await?,
-            Self::Export(export) => export.run(Collection::Map(map)).await?,
+            Self::Import(import) => import.run(Collection::Map(map), call).await?,
+            Self::Export(export) => export.run(Collection::Map(map), call).await?,
             Self::Get { entry: EntryArguments { key }, show } => {
                 let Some(found) = map.get(key.as_str()).await? else {
                     return Err(Failure::not_found(format!("key {key:?} not found in map {name:?}")));

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 use synod_client::Queue;
-use synod_client::queue::{Change, Counts, Delivery, Options, Receive};
+use synod_client::queue::{Change, Delivery, Options, Receive};
 
 use self::job::Job;
-use super::bulk::{Collection, Export, Import, Scope};
+use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Route};
 use super::configure::Configure;
 use super::messages::{self, Source, Take};
@@ -24,9 +24,9 @@ use super::versions::{self, Expected};
 use super::watching::{Report, Since};
 use super::worker::Worker;
 use crate::exit::{Exit, Failure};
+use crate::input;
 use crate::output::Printing;
 use crate::stop::Stop;
-use crate::{input, progress};
 
 /// Add messages to queues, receive and inspect them.
 ///
@@ -118,15 +118,15 @@ pub(super) enum Verb {
     },
     /// Add messages at the end, from plain lines, or from JSON, YAML or CSV with the column value, and optionally priority.
     Import(Import),
-    /// Write the messages that are ready as JSON lines, JSON or CSV, for import. They stay in the queue.
+    /// Write the messages in all states as JSON lines, JSON or CSV, for import. They stay in the queue.
     Export {
         #[command(flatten)]
         arguments: Export,
-        /// Write the messages in all states, with their records. TTLs are not exported. Stop the workers first.
-        #[arg(long)]
+        /// Has no effect: every export is complete.
+        #[arg(long, hide = true)]
         all: bool,
-        /// As --all, and add entries without a message: for the pause and the options, and for the IDs of finished messages.
-        #[arg(long)]
+        /// Has no effect: every export is complete.
+        #[arg(long, hide = true)]
         full: bool,
     },
     /// Print the number of messages that are ready, delayed, received and dead.
@@ -282,14 +282,8 @@ impl Verb {
             Self::Cancel(job) => job.cancel(&queue, printing).await?,
             Self::Retry(job) => job.retry(&queue, printing).await?,
             Self::Failed { limit } => list::failed(&queue, limit, printing).await?,
-            Self::Import(import) => import.run(Collection::Queue(queue, Scope::All), printing).await?,
-            Self::Export { arguments, full: true, .. } => {
-                arguments.run(Collection::Queue(queue, Scope::Full)).await?
-            }
-            Self::Export { arguments, all: true, .. } => {
-                arguments.run(Collection::Queue(queue, Scope::All)).await?
-            }
-            Self::Export { arguments, .. } => export_ready(queue, arguments).await?,
+            Self::Import(import) => import.run(Collection::Queue(queue), call).await?,
+            Self::Export { arguments, .. } => arguments.run(Collection::Queue(queue), call).await?,
             Self::Status => status::status(&queue, printing).await?,
             Self::Pause => status::set_paused(&queue, true, printing).await?,
             Self::Resume => status::set_paused(&queue, false, printing).await?,
@@ -343,17 +337,6 @@ async fn nack(delivery: &Delivery, rejection: Rejection) -> Result<(), Failure> 
         Rejection { never: true, error, .. } => delivery.terminate_with(&error).await?,
         Rejection { delay, error, .. } => delivery.reject_with(delay, &error).await?,
     })
-}
-
-async fn export_ready(queue: Queue, export: Export) -> Result<(), Failure> {
-    let Counts { delayed, received, dead, .. } = queue.counts().await?;
-    export.run(Collection::Queue(queue, Scope::Ready)).await?;
-    if delayed + received + dead > 0 {
-        progress::notice(&format!(
-            "warning: exported only the messages that are ready, not {delayed} delayed, {received} received and {dead} dead ones: use --all"
-        ));
-    }
-    Ok(())
 }
 
 fn dead_letter_id(text: &str) -> Result<u64, &'static str> {

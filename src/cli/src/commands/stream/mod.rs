@@ -221,8 +221,8 @@ impl Verbs for Verb {
                 removed::report_count(removed, "message");
                 printer.result(&Cleared { removed }, &removed.to_string())?;
             }
-            Self::Import(import) => import.run(Collection::Stream(stream), printing).await?,
-            Self::Export(export) => export.run(Collection::Stream(stream)).await?,
+            Self::Import(import) => import.run(Collection::Stream(stream), call).await?,
+            Self::Export(export) => export.run(Collection::Stream(stream), call).await?,
             Self::Follow(follow) => follow.run(&stream, printing).await?,
             Self::Consumer(verb) => verb.run(stream, printing).await?,
             Self::Receipt(verb) => verb.run(&stream, printing).await?,
