@@ -18,6 +18,7 @@ mod messaging;
 mod nightly;
 mod primitives;
 mod removals;
+mod round_trip;
 mod rules;
 mod run;
 mod synod;
