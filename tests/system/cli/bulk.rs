@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::synod::{Output, Synod, words};
+use super::synod::{Synod, words};
 
 /// Parses JSON lines, and removes what a queue assigns to each message.
 fn without_records(file: &str) -> Vec<Value> {
