@@ -38,7 +38,7 @@ async fn call_without_a_quorum_reports_the_outage_although_its_last_grant_has_ex
 /// The proxies hold a request beyond its timeout, and then deliver it.
 #[tokio::test]
 async fn retry_after_a_retryable_error_never_writes_twice() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::steady().await;
     let drivers = drivers::connect(&cluster).await;
     let (rounds, uncertain) = (AtomicU64::new(0), RefCell::new(BTreeSet::new()));
     // A client that has to connect first sends nothing, and gets another round.
