@@ -60,6 +60,9 @@ pub(crate) struct Header {
     /// In a head and a base: when a new leader has last continued the timeline or an ancestor. 0 if none has.
     #[prost(uint64, tag = "15")]
     pub(crate) continued_ms: u64,
+    /// A position that the group has reached. Unlike the index, it jumps only in an epoch. 0 in objects of earlier releases.
+    #[prost(uint64, tag = "16")]
+    pub(crate) position: u64,
 }
 
 /// How a timeline has begun.

@@ -34,7 +34,7 @@ struct Group {
 
 impl Node {
     /// Applies an entry with a log time.
-    fn propose_at(&self, time_ms: u64, leader_change: bool, proposal: Proposal) -> Bytes {
+    pub(super) fn propose_at(&self, time_ms: u64, leader_change: bool, proposal: Proposal) -> Bytes {
         let batch =
             Batch { time_ms, leader_change, proposals: vec![proposal], timers_max: 100, ..Batch::default() };
         let (data, mut machine) = (Bytes::from(batch.encode_to_vec()), lock(&self.machine));

@@ -251,6 +251,24 @@ fn bug_older_volumes_begin_an_epoch_and_report_the_later_writes() {
 }
 
 #[test]
+fn volumes_with_a_longer_log_from_before_an_epoch_begin_another_although_their_index_follows_the_clock() {
+    let world = World::new();
+    let mut original = world.leader();
+    let snapshots = [1, 10].map(|times| {
+        run(&world, &mut [(&mut original, 1)], times);
+        original.volume()
+    });
+    for snapshot in &snapshots {
+        let now_ms = world.pass(60_000);
+        let mut restored = world.start_from(snapshot);
+        restored.propose_at(now_ms, true, increment());
+        restored.upload();
+        assert!(restored.begin_needed_epoch(), "{:?}", snapshot.applied());
+        run(&world, &mut [(&mut restored, 100)], 1);
+    }
+}
+
+#[test]
 fn own_volumes_need_no_epoch() {
     for (id, unsaved) in [(ID, 0), (ID, 1), ("adopted", 0), ("adopted", 1)] {
         let mut world = World::new();

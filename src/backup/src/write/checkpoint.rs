@@ -35,6 +35,7 @@ impl Checkpoint {
             hash: machine.state_hash().into(),
             time_ms,
             number: queue::number(&applied),
+            position: applied.position.get(),
             sizes: Some(Sizes {
                 state_bytes: store.bytes(),
                 disk_bytes: store.disk_bytes() + store.payload_bytes(),

@@ -27,9 +27,11 @@ pub(super) fn idle_ms(upload_interval: Duration) -> u64 {
 
 /// Whether a head has an entry that a state lacks. The state must have been confirmed after the head was read.
 pub(super) fn has_other_entries(shared: &Shared, head: &Header, state: &Header) -> bool {
-    // After an epoch, a shorter log can have issued the higher numbers.
+    // After an epoch, a shorter log can have issued the higher numbers. A new leader can advance the index past them, but not the
+    // position.
     head.log_index > state.log_index
         || head.number > state.number
+        || head.position > state.position
         || lock(&shared.queue).contradicts((head.log_index, head.hash))
 }
 
@@ -212,7 +214,7 @@ impl Tail {
         self.pass_to(point.time_ms);
         let head = &mut self.head;
         (head.log_index, head.hash, head.number) = (point.log_index, point.hash, point.number);
-        (head.sizes, head.epoch) = (point.sizes, point.epoch);
+        (head.sizes, head.epoch, head.position) = (point.sizes, point.epoch, point.position);
     }
 
     /// The time before which objects expire, and forgets what the head has from before it. Silences do not count toward their age: a
