@@ -558,6 +558,8 @@ async fn interrupted_init_continues_with_the_same_epoch() {
 async fn continue_init(level: Option<u32>) {
     use synod_proto::admin::v1::bootstrap_request::AtLevel;
     let mut machines = Machines::new(1).await;
+    // At level 6, the index would no longer show the time of the bootstrap.
+    machines.write("group.yaml", "abc", "partitions: 1\nfeatureLevel: 5");
     machines.start("abc").await;
     let (replica, mut members) =
         (ReplicaName { group: "default/main", partition: PartitionId(0) }, Vec::new());

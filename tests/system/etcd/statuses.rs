@@ -87,8 +87,11 @@ async fn errors_have_the_http_statuses_of_etcd(port: u16) {
 
 #[tokio::test]
 async fn only_pages_of_allowed_origins_can_send_requests() {
-    let synod =
-        Synod::with_spec("replicas: 1, etcd: {allowedOrigins: ['http://a', 'http://b:80']}", &[]).await;
+    let synod = Synod::with_spec(
+        "replicas: 1, etcd: {allowedOrigins: ['http://a', 'http://b:80'], revisionsByClock: false}",
+        &[],
+    )
+    .await;
     let port = synod.ports()[0];
     let upgrade = "Origin: http://c\r\nUpgrade: websocket\r\n";
     for (start, headers) in [("POST /v3/kv/put", "Origin: http://c\r\n"), ("GET /v3/watch", upgrade)] {
@@ -105,7 +108,7 @@ async fn only_pages_of_allowed_origins_can_send_requests() {
 
 #[tokio::test]
 async fn synod_dev_serves_no_page_of_another_origin_by_default() {
-    let synod = Synod::with_spec("replicas: 1, etcd: {}", &[]).await;
+    let synod = Synod::with_spec("replicas: 1, etcd: {revisionsByClock: false}", &[]).await;
     let port = synod.ports()[0];
     let foreign = "Origin: https://other.example\r\n";
     let upgrade = format!("{foreign}Upgrade: websocket\r\n");

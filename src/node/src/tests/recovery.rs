@@ -3,10 +3,11 @@
 use synod_proto::admin::v1::{AddLearnerRequest, Phase, RecoverRequest, RecoverResponse, Replica, Role};
 use synod_proto::indexed_map::v1::AppendRequest;
 use synod_proto::indexed_map::v1::indexed_map_client::IndexedMapClient;
-use synod_types::ErrorCode;
+use synod_types::{Clock as _, ErrorCode};
 use tonic::Status;
 
 use super::{Cluster, GROUP, code, count, increment, named, promote_learner};
+use crate::SystemClock;
 
 async fn recover(cluster: &Cluster, number: usize, member_id: u64) -> Result<RecoverResponse, Status> {
     let request = RecoverRequest { group: GROUP.into(), partition: 0, member_id };
@@ -35,6 +36,8 @@ async fn recovered_partition_keeps_data_and_excludes_old_members() {
     let error = recover(&cluster, survivor, old_id).await.unwrap_err();
     assert_eq!(code(&error), ErrorCode::Conflict, "the partition has a leader: {error}");
 
+    // The lost entries can have followed the clock until now.
+    let lost_index = synod_replica::internal::number_by_clock(synod_types::LogTime(SystemClock.wall_ms()));
     cluster.stop(lost).await;
     cluster.stop(wiped).await;
     std::fs::remove_dir_all(cluster.dir.path().join(wiped.to_string())).unwrap();
@@ -50,7 +53,7 @@ async fn recovered_partition_keeps_data_and_excludes_old_members() {
     assert_eq!(count(&mut counter, "hits").await, 5);
     assert_eq!(increment(&mut counter, "hits").await.unwrap(), 6);
     let index = cluster.replica(survivor).await.index;
-    assert!(index > before.index + (1 << 30), "index {index} can belong to a lost command");
+    assert!(index > lost_index.max(before.index), "index {index} can belong to a lost command");
     assert_eq!(append(&cluster, survivor, "after").await, (1 << 32) + 2);
     let error = recover(&cluster, survivor, new_id).await.unwrap_err();
     assert_eq!(code(&error), ErrorCode::Conflict, "the member is the leader: {error}");
