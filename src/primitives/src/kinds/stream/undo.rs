@@ -6,11 +6,12 @@ use std::collections::BTreeSet;
 
 use synod_proto::stream::v1::Retention;
 use synod_proto::stream::v1::event::{Appended, Event as EventKind, Purged};
+use synod_types::ErrorCode;
 
 use super::record::{Consumer, Header};
 use super::transition::options;
 use super::{CHANGES, EXPIRY, Stream, limits, subject, timer_of};
-use crate::engine::context::{Context, Outcome, View, decode};
+use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::recovery;
 use crate::features::undo::Staged;
 use crate::features::undo::swap::Whole;
@@ -20,7 +21,7 @@ fn consumers(contents: &View<'_>) -> Outcome<Vec<Consumer>> {
     contents.scan(Record::Consumer).map(|pair| decode(pair?.1, "consumer")).collect()
 }
 
-/// The consumers of a stream that its copy lacks and allows, without their deliveries.
+/// The consumers of a stream that its copy lacks, without their deliveries. Rejects with `Conflict` if it does not allow them.
 fn staying_consumers(view: &View<'_>, staged: Staged) -> Outcome<Vec<Consumer>> {
     let header = Header::read(view)?;
     if header.consumers == 0 {
@@ -34,10 +35,19 @@ fn staying_consumers(view: &View<'_>, staged: Staged) -> Outcome<Vec<Consumer>> 
         subject::have_overlap(view.environment.meter, &one.options.filters, &other.options.filters)
     };
     let is_allowed = |consumer: &Consumer| {
-        returning.iter().all(|other| other.name != consumer.name)
-            && (rules.retention() != Retention::WorkQueue
-                || (was_work_queue && !returning.iter().any(|other| overlaps(consumer, other))))
+        rules.retention() != Retention::WorkQueue
+            || (was_work_queue && !returning.iter().any(|other| overlaps(consumer, other)))
     };
+    let mut staying = consumers(&contents)?;
+    staying.retain(|consumer| returning.iter().all(|other| other.name != consumer.name));
+    let room = limits::max_consumers(&rules).saturating_sub(returning.len() as u64);
+    let refused = (0..).zip(&staying).find(|(earlier, consumer)| *earlier >= room || !is_allowed(consumer));
+    if let Some((_, Consumer { name, .. })) = refused {
+        let message = format!(
+            "the options and consumers of the backup do not allow consumer \"{name}\": delete it, or use --as with another name"
+        );
+        return Err(Failure::rejected(ErrorCode::Conflict, message));
+    }
     // A message that was not acknowledged is delivered again if the copy has it.
     let delivered = contents.scan(Record::Delivered).next().transpose()?;
     let first_pending =
@@ -45,9 +55,7 @@ fn staying_consumers(view: &View<'_>, staged: Staged) -> Outcome<Vec<Consumer>> 
     // A consumer of another group can have the same number.
     let taken = BTreeSet::from_iter(returning.iter().map(|consumer| consumer.number));
     let numbers = (1..=view.environment.index.get()).rev().filter(|number| !taken.contains(number));
-    let room = limits::max_consumers(&rules).saturating_sub(returning.len() as u64);
-    let staying = consumers(&contents)?.into_iter().filter(is_allowed).zip(numbers);
-    Ok(Vec::from_iter(staying.take(usize::try_from(room).unwrap_or(usize::MAX)).map(|(found, number)| {
+    Ok(Vec::from_iter(staying.into_iter().zip(numbers).map(|(found, number)| {
         let Consumer { name, options, next_sequence, only_last_until, pending, .. } = found;
         let next_sequence = if pending > 0 { next_sequence.min(first_pending) } else { next_sequence };
         Consumer { name, number, options, next_sequence, only_last_until, ..Consumer::default() }
@@ -100,7 +108,8 @@ impl Whole for Stream {
         context.within(staged.own).write(
             Record::Header,
             b"",
-            &Header { contents: staged.contents, consumers, ..copy },
+            // The consumers that stay can be behind those of the copy.
+            &Header { contents: staged.contents, consumers, passed: 0, ..copy },
         )?;
         for mut consumer in staying {
             if let Some(inactive_ms) = consumer.options.inactive_ms {
