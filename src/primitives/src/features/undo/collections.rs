@@ -71,11 +71,13 @@ pub(crate) fn take(context: &mut Context<'_>, step: &Step<'_>, has_versions: boo
         return Ok(Moved::nothing(Taken::Expired));
     }
     let key_bytes = step.key.len() as u64;
-    let (kept_len, kept_bytes) = if is_first { (0, 0) } else { (len, bytes) };
-    let after = key_bytes.saturating_add(copy.elements.bytes()).saturating_add(kept_bytes);
+    let after =
+        key_bytes.saturating_add(copy.elements.bytes()).saturating_add(if is_first { 0 } else { bytes });
+    // The first part takes the room for all. A later refusal would leave half a key, which the next undo would keep.
     if cache::check_fit(&view, after).is_err()
-        || exceeds_cache(context, (len > 0).then_some(key_bytes + bytes), after)
-        || step.exceeds_length(context, |_| Ok(kept_len), copy.elements.len())?
+        || (is_first
+            && (exceeds_cache(context, (len > 0).then_some(key_bytes + bytes), after)
+                || step.exceeds_length(context, |_| Ok(0), copy.elements.len())?))
     {
         return Ok(Moved::nothing(Taken::NoRoom));
     }

@@ -261,7 +261,8 @@ impl Merge {
                     _ if !context.environment.has(Feature::HarmlessUndo) => {}
                     Taken::Kept => counts.kept += 1,
                     Taken::Expired => counts.expired += 1,
-                    Taken::NoRoom => counts.no_room += 1,
+                    // The current value is better than none.
+                    Taken::NoRoom => (counts.no_room, is_obsolete) = (counts.no_room + 1, false),
                     Taken::Leased => counts.leased += 1,
                 }
             }

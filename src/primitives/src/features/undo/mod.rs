@@ -53,9 +53,6 @@ pub(crate) const UNDOS: PrimitiveId = PrimitiveId(6);
 /// The greatest index that an undo can ask for. JSON has no greater integers.
 const INDEX_MAX: u64 = 1 << 53;
 
-/// How many locks a survey can name.
-const LOCKS_MAX: u64 = 1_000;
-
 /// The undos of a partition.
 pub(crate) struct Undos<'a> {
     pub(crate) store: &'a mut dyn StateStore,
@@ -79,7 +76,7 @@ impl Undos<'_> {
                     ..Default::default()
                 })
             }
-            Step::Survey(Survey { locks }) => self.survey(&locks),
+            Step::Survey(Survey { tokens_from }) => self.survey(tokens_from),
             Step::Check(begin) => admit::check(&self.view(primitive), create, begin),
             Step::Begin(begin) => self.begin(primitive, create, begin),
             Step::Add(add) => {
@@ -135,18 +132,19 @@ impl Undos<'_> {
         self.environment.has(Feature::HarmlessUndo)
     }
 
-    fn survey(&self, locks: &[u64]) -> Outcome<UndoResponse> {
-        bounds::count("locks", locks.len(), LOCKS_MAX)?;
+    fn survey(&self, tokens_from: Option<u64>) -> Outcome<UndoResponse> {
         let clock = Clock {
             wall_ms: self.environment.wall_ms(),
             wall_offset_ms: self.environment.wall_offset_ms.unwrap_or(0),
             epoch: epoch(&*self.store)?,
         };
-        let held = locks.iter().map(|lock| tokens::lowest_held(&self.view(PrimitiveId(*lock))));
+        let held = tokens_from.map(|from| tokens::held(&self.view(UNDOS), PrimitiveId(from)));
+        let (held_tokens, next_tokens) = held.transpose()?.unwrap_or_default();
         Ok(UndoResponse {
             request_bytes: self.environment.limits.request_bytes,
             clock: Some(clock),
-            held_tokens: held.collect::<Outcome<_>>()?,
+            held_tokens,
+            next_tokens,
             ..Default::default()
         })
     }

@@ -47,7 +47,8 @@ impl Keys for List {
         let deadline = deadlines::alarm(&view)?.map(|timer| timer.deadline);
         let Some(ttl_ms) = ttl_ms(context, deadline) else { return Ok(Taken::Expired) };
         let len = |view: &View<'_>| Values::read(view).map(|list| list.values.len() + list.gaps.len() as u64);
-        if step.exceeds_length(context, len, copy.values.len())? {
+        // The first part takes the room for all, so that no half of the list stays.
+        if step.moved == 0 && step.exceeds_length(context, len, copy.values.len())? {
             return Ok(Taken::NoRoom);
         }
         let mut staged = context.within(step.staged.own);

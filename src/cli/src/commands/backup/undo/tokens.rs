@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use synod_client::Group;
-use synod_proto::primitive::v1::FenceGuard;
+use synod_client::internal::undo_step;
 use synod_proto::primitive::v1::undo::{Step, Survey};
+use synod_proto::primitive::v1::{FenceGuard, Undo};
 
-use super::transfer::on_all_partitions;
+use super::transfer::partitions;
 use crate::exit::Failure;
 
 /// How many tokens one command has.
@@ -24,9 +25,15 @@ impl Ceilings {
     /// Asks all partitions, because the ID of a lock does not tell which one has it. Their indexes must be above `index` already.
     pub(super) async fn find(group: &Group, index: u64, locks: BTreeSet<u64>) -> Result<Self, Failure> {
         let mut held = BTreeMap::new();
-        for locks in Vec::from_iter(locks).chunks(AT_ONCE) {
-            for response in on_all_partitions(group, Step::Survey(Survey { locks: locks.to_vec() })).await? {
-                held.extend(locks.iter().copied().zip(response.held_tokens).filter(|(_, token)| *token != 0));
+        for partition in partitions(group).filter(|_| !locks.is_empty()) {
+            let mut tokens_from = Some(0);
+            while tokens_from.is_some() {
+                let survey = Undo { id: 0, step: Some(Step::Survey(Survey { tokens_from })) };
+                let page = undo_step(group, partition, None, survey).await?;
+                // A name has only one type, so each ID appears once.
+                let tokens = page.held_tokens.iter().filter(|token| locks.contains(&token.lock));
+                held.extend(tokens.map(|token| (token.lock, token.fence)));
+                tokens_from = page.next_tokens;
             }
         }
         Ok(Self { index, held })

@@ -72,12 +72,12 @@ impl Copy {
     }
 }
 
-fn partitions(group: &Group) -> impl Iterator<Item = PartitionId> + use<> {
+pub(super) fn partitions(group: &Group) -> impl Iterator<Item = PartitionId> + use<> {
     (0..group.topology().slots.partitions()).map(PartitionId)
 }
 
 /// Executes a step that needs no primitive. Returns the responses in the order of the partitions.
-pub(super) async fn on_all_partitions(group: &Group, step: Step) -> Result<Vec<UndoResponse>, Failure> {
+async fn on_all_partitions(group: &Group, step: Step) -> Result<Vec<UndoResponse>, Failure> {
     let undo = Undo { id: 0, step: Some(step) };
     Ok(try_join_all(partitions(group).map(|at| undo_step(group, at, None, undo.clone()))).await?)
 }

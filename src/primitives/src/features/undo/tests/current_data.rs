@@ -273,22 +273,62 @@ fn expired_data_is_counted_by_the_client_and_by_the_partition() {
 }
 
 #[test]
-fn survey_returns_the_lowest_token_that_is_held() {
+fn survey_returns_the_lowest_held_tokens_in_pages_under_the_ids_that_guards_have() {
     let mut machine = Machine::new();
     machine.session = SessionId(1);
-    let mut locks = vec![machine.create(PrimitiveKind::Lock, "free").get(), 7];
-    let mut expected = vec![0, 0];
-    for (kind, holders) in
-        [(PrimitiveKind::Lock, 1), (PrimitiveKind::Semaphore, 2), (PrimitiveKind::Election, 2)]
-    {
-        let lock = machine.create(kind, kind.as_str());
-        locks.push(lock.get());
-        expected.push(machine.index.get() + 1);
-        (0..holders).for_each(|number| machine.apply::<()>(lock, typical::commands(kind, number).0).unwrap());
+    for number in 0..600 {
+        machine.create(PrimitiveKind::Lock, &format!("free-{number}"));
     }
-    let operation = Some(Operation::Undo(Undo { id: 0, step: Some(Step::Survey(Survey { locks })) }));
-    let response = machine.apply_encoded(Command { operation, ..Command::default() }).unwrap();
-    assert_eq!(UndoResponse::decode(response).unwrap().held_tokens, expected);
+    let mut expected = Vec::new();
+    for (kind, holders) in
+        [(PrimitiveKind::Lock, 1), (PrimitiveKind::Election, 2), (PrimitiveKind::Semaphore, 2)]
+    {
+        let issuer = machine.create(kind, kind.as_str());
+        expected.push((described(PrimitiveKind::Lock, kind.as_str()).0.get(), machine.index.get() + 1));
+        (0..holders)
+            .for_each(|number| machine.apply::<()>(issuer, typical::commands(kind, number).0).unwrap());
+    }
+    let mut found = Vec::new();
+    let mut tokens_from = Some(0);
+    for _ in 0..2 {
+        let operation =
+            Some(Operation::Undo(Undo { id: 0, step: Some(Step::Survey(Survey { tokens_from })) }));
+        let response = machine.apply_encoded(Command { operation, ..Command::default() }).unwrap();
+        let page = UndoResponse::decode(response).unwrap();
+        found.extend(page.held_tokens.iter().map(|token| (token.lock, token.fence)));
+        tokens_from = page.next_tokens;
+    }
+    assert_eq!((found, tokens_from), (expected, None));
+}
+
+#[test]
+fn list_returns_whole_although_clients_take_its_room_meanwhile() {
+    let kind = PrimitiveKind::List;
+    let mut earlier = Machine::new();
+    write_typical(&mut earlier, kind, 0..300);
+    let backup = Backup::of(&earlier, kind).unwrap();
+    let mut machine = Machine::new();
+    machine.configure("p", OfType::List(CollectionOptions { max_len: 300, default_ttl_ms: 0 }));
+    backup.commit(&mut machine, false);
+    assert!(machine.fire_timer(machine.now));
+    write_typical(&mut machine, kind, 0..1);
+    machine.advance_ms(0);
+    assert_eq!(Backup::of(&machine, kind).unwrap().length, Some(301));
+}
+
+#[test]
+fn replace_fails_instead_of_dropping_a_consumer_that_the_backup_does_not_allow() {
+    let with_consumer = |name: &str| {
+        let mut machine = Machine::new();
+        let id = machine
+            .configure("p", OfType::Stream(stream::v1::Options { max_consumers: 1, ..Default::default() }));
+        let request = stream::v1::CreateConsumerRequest { name: name.into(), ..Default::default() };
+        machine.apply::<()>(id, Operation::StreamCreateConsumer(request)).unwrap();
+        machine
+    };
+    let backup = Backup::of(&with_consumer("old"), PrimitiveKind::Stream).unwrap();
+    let error = backup.undo(&mut with_consumer("new"), true).unwrap_err();
+    assert!(error.code() == ErrorCode::Conflict && error.message().contains("\"new\""), "{error}");
 }
 
 #[test]
