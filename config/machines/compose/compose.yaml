@@ -14,8 +14,6 @@ x-node: &node
   <<: *program
   restart: unless-stopped
   stop_grace_period: 30s
-  # For the verification of a backup.
-  tmpfs: [/tmp]
 
 services:
   a:

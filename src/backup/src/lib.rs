@@ -62,7 +62,7 @@ pub use write::shared::Status;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::read::branches::without_branch;
-    pub use crate::read::needs::{Needs, needs};
+    pub use crate::read::needs::{Needs, needs, record_failure};
     pub use crate::read::{Listed, check_new_group, discard, list, plan_if_exists, source_warning, verify};
     pub use crate::write::{follow_volume, status_at};
     pub use synod_primitives::internal::{can_undo, token_record};

@@ -461,7 +461,11 @@ async fn partitions_move_between_sets_under_load() {
 async fn group_with_sets_starts_from_a_backup_with_fewer_partitions() {
     let mut machines = Machines::new(1).await;
     let store = format!("{{url: 'file://{}/store'}}", machines.dir.path().display());
-    machines.write("group.yaml", "a", &format!("backup: {{id: one, destination: {store}}}"));
+    machines.write(
+        "group.yaml",
+        "a",
+        &format!("backup: {{id: one, destination: {store}, verifyInterval: Never}}"),
+    );
     machines.start("a").await;
     machines.ok("group init").await;
     for key in ["w", "x", "y", "z"] {
@@ -489,7 +493,11 @@ async fn group_with_sets_starts_from_a_backup_with_fewer_partitions() {
 async fn wiped_majority_forms_no_second_group() {
     let mut machines = Machines::new(1).await;
     let store = machines.dir.path().join("store");
-    let backup = format!("backup: {{id: one, destination: {{url: 'file://{}'}}}}", store.display());
+    // A verification could write into a data directory while it is wiped.
+    let backup = format!(
+        "backup: {{id: one, destination: {{url: 'file://{}'}}, verifyInterval: Never}}",
+        store.display()
+    );
     machines.write("group.yaml", "abc", &backup);
     machines.start("abc").await;
     machines.ok("group init").await;
@@ -699,7 +707,11 @@ async fn bug_older_volume_begins_an_epoch_and_reports_the_later_writes() {
         );
     };
     let store = format!("{{url: 'file://{}/store'}}", dir.display());
-    machines.write("group.yaml", "a", &format!("partitions: 2\nbackup: {{id: one, destination: {store}}}"));
+    machines.write(
+        "group.yaml",
+        "a",
+        &format!("partitions: 2\nbackup: {{id: one, destination: {store}, verifyInterval: Never}}"),
+    );
     machines.start("a").await;
     machines.ok("group init").await;
     machines.ok("backup create").await;

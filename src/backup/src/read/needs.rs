@@ -1,10 +1,13 @@
-//! What the host of a verification must have.
+//! What the host of a verification must have, and the record that it could not run one.
 
 use synod_types::Result;
 
 use super::catalog::{Catalog, common_windows};
 use super::{Repository, plan};
+use crate::format::messages::Verification;
+use crate::format::names;
 use crate::location::Settings;
+use crate::time::now_ms;
 
 /// The sizes of the largest partition, because a verification restores one after the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,4 +32,15 @@ pub fn needs(settings: &Settings) -> Result<Option<Needs>> {
         state_bytes: sizes().map(|it| it.state_bytes).max().unwrap_or_default(),
         disk_bytes: sizes().map(|it| it.disk_bytes).max().unwrap_or_default(),
     }))
+}
+
+/// Stores a failed verification, which the group then reports. The findings of the last one stay.
+///
+/// # Errors
+/// As [`needs`].
+pub fn record_failure(settings: &Settings, problem: String) -> Result<()> {
+    let bucket = Repository::open(&settings.location)?.bucket;
+    let record =
+        Verification { time_ms: now_ms(), problem: Some(problem), ..bucket.verification(&settings.id)? };
+    bucket.write_message(&names::verification(&settings.id), &record).map(drop)
 }
