@@ -29,6 +29,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 
 /// Maximum time until the window reaches new bases: twice the longest interval between two uploads.
 const WINDOW_TIMEOUT: Duration = Duration::from_secs(600);
+/// The same while a leader reports a problem, which can be one from before its base.
+const PROBLEM_TIMEOUT: Duration = Duration::from_secs(10);
 const WINDOW_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(clap::Args)]
@@ -133,15 +135,20 @@ async fn upload(leaders: &Leaders<'_>, starts_over: bool) -> Result<(u64, u64), 
 /// Waits until the group can be restored with all writes before a time. After a start or a gap, that takes a further upload of each
 /// partition, because its first base is earlier than those of the others.
 async fn until_restorable(leaders: &Leaders<'_>, time_ms: u64) -> Result<(), Failure> {
-    let deadline = Instant::now() + WINDOW_TIMEOUT;
+    let started = Instant::now();
     loop {
         let statuses: Vec<_> = leaders.backups().await?.into_iter().map(Option::unwrap_or_default).collect();
         let windows: Vec<_> = statuses.iter().map(|it| it.windows.clone()).collect();
         if common_windows(&windows).iter().any(|window| window.until_ms >= time_ms) {
             return Ok(());
         }
-        if Instant::now() >= deadline {
-            let message = "the bases are stored, but no time since then is covered by all partitions";
+        let problem = statuses.iter().enumerate().find(|(_, it)| !it.problem.is_empty());
+        if started.elapsed() >= if problem.is_some() { PROBLEM_TIMEOUT } else { WINDOW_TIMEOUT } {
+            let cause = problem.map(|(partition, it)| format!(": partition {partition}: {}", it.problem));
+            let message = format!(
+                "the bases are stored, but no time since then is covered by all partitions{}",
+                cause.unwrap_or_default()
+            );
             return Err(Failure::new(Exit::UNAVAILABLE, message).hint("see `synod status`"));
         }
         tokio::time::sleep(WINDOW_POLL_INTERVAL).await;
