@@ -84,7 +84,7 @@ impl Machines {
             Err(error) => {
                 let message = format!(
                     "backup: cannot check for the backup of an earlier group: {}; to start empty without the check, set \
-                     backup.skipRestore to Always",
+                     backup.skipRestore to Always, and remove it after the start",
                     error.message()
                 );
                 Err(Error::new(error.code(), message))

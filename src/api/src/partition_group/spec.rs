@@ -165,7 +165,7 @@ pub struct PartitionGroupSpec {
     pub storage: StorageSpec,
 
     /// Continuous backup, from which a new group can be restored to any time in a window. Replicas restart when this
-    /// changes, except for `verifyInterval`. Disabled by default.
+    /// changes, except for `verifyInterval`, `restoreIfExists` and `skipRestore`. Disabled by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSpec>,
 

@@ -74,7 +74,7 @@ spec:
                 description: 'The protocol of Atomix clients of 2019, for existing programs. These clients use neither encryption nor authentication: every pod that can connect has access to all data. Replicas restart when this changes. Disabled by default.'
                 type: object
               backup:
-                description: Continuous backup, from which a new group can be restored to any time in a window. Replicas restart when this changes, except for `verifyInterval`. Disabled by default.
+                description: Continuous backup, from which a new group can be restored to any time in a window. Replicas restart when this changes, except for `verifyInterval`, `restoreIfExists` and `skipRestore`. Disabled by default.
                 properties:
                   baseInterval:
                     default: 24h

@@ -38,7 +38,8 @@ const NEXT_IF_FOUND: &str = "The group does not start until you decide. To resto
                              data, set spec.backup.skipRestore to its ID";
 
 const NEXT_IF_UNREADABLE: &str = "The check is retried, and the group does not start without it. Correct the store, the Secrets \
-                                  or the spec. To start empty without the check, set spec.backup.skipRestore to Always";
+                                  or the spec. To start empty without the check, set spec.backup.skipRestore to Always, and remove \
+                                  it after the start";
 
 /// The recent failures of restores. Without them, a restore only retries earlier.
 #[derive(Debug, Default)]
