@@ -35,7 +35,15 @@ impl Settings {
     /// `None` if the primitive has no options and is not paused.
     pub(super) async fn read(collection: &Collection, call: Call<'_>) -> Result<Option<Self>, Failure> {
         let mut settings = Self::default();
-        if let Some(options) = call.stored_options().await? {
+        if let Some(mut options) = call.stored_options().await? {
+            // A stream of an earlier release can discard without saying so. Its copy would get today's default, and reject.
+            let mut with_default = options.of_type.clone();
+            with_default.iter_mut().for_each(|options| options.protect_unread(None));
+            if with_default != options.of_type
+                && let Some(OfType::Stream(stream)) = &mut options.of_type
+            {
+                stream.discard_old = true;
+            }
             let mut message = DynamicMessage::new(descriptor()?);
             message.transcode_from(&options).map_err(fault)?;
             let style = SerializeOptions::new().use_proto_field_name(true).stringify_64_bit_integers(false);
