@@ -224,6 +224,8 @@ async fn conditions(synod: &Synod) {
         ("queue push chores c --if-version 0", 4, ""),
         ("queue pop chores --wait 10s", 0, "a\n"),
         ("queue push chores c --if-version 0 --ttl 2h", 0, ""),
+        ("value set first-writer a --if-version 0", 0, ""),
+        ("value set first-writer b --if-version 0", 4, ""),
     ] {
         let done = synod.run(&command.split_whitespace().collect::<Vec<_>>()).await;
         assert_eq!((done.code, &*done.out), (code, out), "{command}: {done:?}");

@@ -13,7 +13,7 @@ use crate::output::{Encoding, Printing, RecordValue, Row, Versioned};
 #[derive(Clone, Copy, clap::Args)]
 #[group(skip)]
 pub(super) struct Condition {
-    /// Change the value only if its version is this one, or with 0 if it does not exist; otherwise exit with code 4.
+    /// Change the value only if its version is this one; otherwise exit with code 4. For put and set, 0 requires that there is none.
     #[arg(long, value_name = "VERSION", value_parser = version)]
     pub(super) if_version: Option<Version>,
 }

@@ -26,6 +26,8 @@ pub(super) enum Verb {
         value: ValueArgument,
         #[command(flatten)]
         ttl: TimeToLive,
+        #[command(flatten)]
+        condition: Condition,
     },
     /// Create the value; exit code 4 if it exists.
     Insert {
@@ -68,10 +70,13 @@ impl Verbs for Verb {
                     found.ok_or_else(|| Failure::not_found(format!("value {name:?} does not exist")))?;
                 Ttls::of(call).print(show, "", &found).await?;
             }
-            Self::Set { value, ttl } => {
+            Self::Set { value, ttl, condition } => {
                 let mut set = handle.set(value.read()?);
                 if let Some(ttl) = ttl.ttl {
                     set = set.ttl(ttl);
+                }
+                if let Some(version) = condition.if_version {
+                    set = set.if_version(version);
                 }
                 printer.result(&Done::new(&set.await?), "")?;
             }
