@@ -1,4 +1,4 @@
-//! The requests with which the command line moves a keyspace, undoes a loss and reads the load. They are not part of the API.
+//! The requests with which the command line moves a keyspace, undoes a loss and reads the load, and one for a gateway. They are not part of the API.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -180,4 +180,12 @@ async fn in_time<T>(call: impl Future<Output = std::result::Result<Response<T>, 
         Ok(Err(status)) => Err(Error::from_status(&status)),
         Err(_) => Err(Error::new(ErrorCode::Timeout, "no response")),
     }
+}
+
+/// Withdraws a candidate without the check for a loss, for a gateway whose protocol reports none.
+///
+/// # Errors
+/// See [`Error`](crate::Error).
+pub async fn leave_election(candidacy: crate::election::Candidacy) -> crate::Result<()> {
+    candidacy.leave().await
 }

@@ -4,8 +4,9 @@ use std::future::ready;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use synod_client::election::{Candidacy, Term as Found};
-use synod_client::{Election as Handle, ErrorCode, Map, PrimitiveKind, Version};
+use synod_client::election::Term as Found;
+use synod_client::internal::leave_election;
+use synod_client::{Election as Handle, Map, PrimitiveKind, Version};
 use synod_proto::atomix_v4::election::v1::leader_election_server::LeaderElection;
 use synod_proto::atomix_v4::election::v1::leader_elections_server::LeaderElections;
 use synod_proto::atomix_v4::election::v1::*;
@@ -98,18 +99,10 @@ impl LeaderElections for Gateway {
         let election = self.name(PrimitiveKind::Election, request.into_inner().id).await?;
         if self.ownership.closed(caller, &format!("election/{election}")) {
             for candidacy in self.ownership.take_candidates(caller, &election, None) {
-                withdraw(candidacy).await?;
+                leave_election(candidacy).await.map_err(status)?;
             }
         }
         Ok(Response::new(CloseResponse {}))
-    }
-}
-
-/// In Atomix, a withdrawal also succeeds after an eviction or a demotion.
-async fn withdraw(candidacy: Candidacy) -> Result<(), Status> {
-    match candidacy.withdraw().await {
-        Err(error) if error.code() != ErrorCode::NotHeld => Err(status(error)),
-        _ => Ok(()),
     }
 }
 
@@ -156,7 +149,7 @@ impl LeaderElection for Gateway {
         let mut view = self.view(caller, id).await?;
         let (election, candidate) = (&view.election, view.to_group(candidate));
         for candidacy in self.ownership.take_candidates(caller, election.name(), Some(&candidate)) {
-            withdraw(candidacy).await?;
+            leave_election(candidacy).await.map_err(status)?;
         }
         let term = election.get().await.map_err(status)?;
         Ok(Response::new(WithdrawResponse { term: view.term(term).await }))

@@ -260,7 +260,7 @@ impl Candidacy {
     }
 
     /// As [`Candidacy::withdraw`], without the check for a loss.
-    pub(super) async fn leave(self) -> Result<()> {
+    pub(crate) async fn leave(self) -> Result<()> {
         let Shared { registration, ownership, .. } = &*self.shared;
         if self.loss() == Some(Loss::Replaced) {
             return Ok(());
