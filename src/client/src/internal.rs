@@ -41,9 +41,13 @@ pub async fn trim_list(list: &List, range: Range<u64>) -> Result<u64> {
     list.trim_and_count(range).await
 }
 
-/// Replaces the options of a primitive, and creates it if it does not exist.
+/// Gives a primitive its first options, and creates it if it does not exist. From feature level 6 on, fails with
+/// [`ErrorCode::Conflict`] if it has options.
 pub async fn store_options(group: &Group, kind: PrimitiveKind, name: &str, options: OfType) -> Result<()> {
-    Handle::new(group, kind, name.to_owned()).configure(options).await
+    Handle::new(group, kind, name.to_owned())
+        .expecting_options(Some(Default::default()))
+        .configure(options)
+        .await
 }
 
 /// The number of partitions.

@@ -97,14 +97,16 @@ async fn import_resumes_at_the_entry_that_the_group_has_rejected() {
     let file = options.to_owned()
         + &["a", "b", "c"].map(|key| format!("{{\"key\":\"{key}\",\"value\":\"1\"}}\n")).concat();
     synod.line("indexed-map append steps b taken").await;
-    let stopped = synod.run_with_input(&words("indexed-map import steps"), file.as_bytes()).await;
+    let stopped =
+        synod.run_with_input(&words("indexed-map import steps --set-options"), file.as_bytes()).await;
     assert!(
-        stopped.err.starts_with("error: line 3: ") && stopped.err.ends_with("--from-line 3\n"),
+        stopped.err.starts_with("error: line 3: ") && stopped.err.ends_with("--set-options --from-line 3\n"),
         "{stopped:?}"
     );
     synod.line("indexed-map remove steps b").await;
-    let resumed =
-        synod.run_with_input(&words("indexed-map import steps --from-line 3"), file.as_bytes()).await;
+    let resumed = synod
+        .run_with_input(&words("indexed-map import steps --set-options --from-line 3"), file.as_bytes())
+        .await;
     assert_eq!(resumed.out, "imported 2 entries\n", "{resumed:?}");
     assert_eq!(synod.line("indexed-map export steps").await, file);
 
@@ -139,17 +141,24 @@ async fn import_that_would_evict_or_discard_stores_nothing_unless_it_is_allowed(
     let allowed = synod.run_with_input(&words("map import map --allow-loss"), b"key,value\nb,2\n").await;
     assert!(allowed.code == 0 && allowed.err.contains("warning: the cache would evict"), "{allowed:?}");
 
-    // The file can also bring the loss: by its limits, or by the TTL of a whole list.
+    // The file can also bring the loss: by its limits, or by the TTL of a whole list or key.
     synod.line("map put plain old 1").await;
     synod.line("list append steps old").await;
+    synod.line("multimap add teams a old").await;
+    let limit = br#"{"primitive_options":{"map":{"eviction":{"default_ttl_ms":1}}}}"#;
+    let kept = synod.run_with_input(&words("map import plain"), limit).await;
+    assert!(kept.code == 0 && kept.err.contains("--set-options"), "{kept:?}");
+    assert_eq!(synod.line("map export plain").await, "{\"key\":\"old\",\"value\":\"1\"}\n");
     let end = jiff::Timestamp::now() + std::time::Duration::from_hours(1);
     for (command, file) in [
         (
-            "map import plain",
+            "map import plain --set-options",
             r#"[{"primitive_options":{"map":{"eviction":{"max_entries":1}}}},{"key":"a","value":1}]"#
                 .to_owned(),
         ),
         ("list import steps", format!("value,list_expires_at\na,{end}\n")),
+        ("multimap import teams", format!("key,value,key_expires_at\na,new,{end}\n")),
+        ("queue import jobs", "value,due_in_ms\na,60000\n".to_owned()),
         ("keyspace import keys", format!("key,value,expires_at\na,1,{end}\n")),
     ] {
         let output = synod.run_with_input(&words(command), file.as_bytes()).await;

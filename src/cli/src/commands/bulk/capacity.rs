@@ -1,6 +1,6 @@
-//! Finds out whether an import would make a cache evict entries, or a stream discard messages.
+//! Finds out whether an import would make a cache evict entries, a stream discard messages, or stored entries expire.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
@@ -10,8 +10,8 @@ use synod_proto::primitive::v1::Eviction;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::stream::v1::{Options, Retention};
 
-use super::Collection;
 use super::entry::{Entry, text};
+use super::{Collection, excerpt};
 use crate::commands::verbs::Call;
 
 /// What a message of a stream takes in addition to its subject, headers and payload.
@@ -64,6 +64,34 @@ pub(super) async fn loss(
     }))
 }
 
+/// The TTL of a whole key or list also ends the stored entries that the file does not replace.
+pub(super) async fn loss_by_ttl(
+    collection: &Collection,
+    new: impl Iterator<Item = Entry>,
+) -> Result<Option<String>> {
+    if collection.entries().try_next().await?.is_none() {
+        return Ok(None);
+    } else if matches!(collection, Collection::List(_)) {
+        return Ok(Some(
+            "the values that the list has already would expire with those of the file".to_owned(),
+        ));
+    }
+    let mut stored = collection.entries();
+    let mut expiring = HashMap::<Bytes, HashSet<Bytes>>::new();
+    for Entry { cells: [key, second, _], .. } in new.filter(|entry| entry.parent_expires_at.is_some()) {
+        expiring.entry(key).or_default().insert(second);
+    }
+    while let Some(Entry { cells: [key, second, _], .. }) = stored.try_next().await? {
+        if expiring.get(&key).is_some_and(|replaced| !replaced.contains(&second)) {
+            return Ok(Some(format!(
+                "the key {} has other entries, which would expire with those of the file",
+                excerpt(key)
+            )));
+        }
+    }
+    Ok(None)
+}
+
 fn exceeded(option: &str, needed: u64, limit: u64) -> Option<String> {
     (limit > 0 && needed > limit).then(|| format!("{option} allows {limit}, but {needed} are needed"))
 }
@@ -77,7 +105,7 @@ async fn of_stream(
     let mut new = new.peekable();
     if options.retention() == Retention::Interest && info.consumers == 0 && new.peek().is_some() {
         return Ok(Some(
-            "the stream would discard all messages, because it has no consumers: create them first"
+            "the stream would discard all messages, because it has no consumers: set its options with `stream configure --retention interest`, and then create them"
                 .to_owned(),
         ));
     }

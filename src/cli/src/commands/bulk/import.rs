@@ -9,6 +9,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::PathBuf;
 
+use futures::TryStreamExt as _;
 use futures::future::join_all;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -36,18 +37,11 @@ const BATCH_BYTES: usize = 4 << 20;
 const REQUEST_ENTRIES: usize = 128;
 
 /// The columns of listings that the group assigns. An import skips them without a warning.
-const ASSIGNED: [&str; 10] = [
-    "version",
-    "revision",
-    "index",
-    "sequence",
-    "deliveries",
-    "receipt",
-    "excused",
-    "pushed_at",
-    "age_ms",
-    "due_in_ms",
-];
+const ASSIGNED: [&str; 9] =
+    ["version", "revision", "index", "sequence", "deliveries", "receipt", "excused", "pushed_at", "age_ms"];
+
+/// Without these columns, an entry would never expire, or would be due at once.
+const TIMES: [&str; 5] = [EXPIRES_AT, KEY_EXPIRES_AT, LIST_EXPIRES_AT, TTL_LEFT, "due_in_ms"];
 
 /// Maximum number of warnings about skipped columns.
 const WARNINGS_MAX: usize = 16;
@@ -64,6 +58,9 @@ pub(in crate::commands) struct Import {
     /// Import although something is lost, for example because a cache evicts entries. A warning names the loss.
     #[arg(long)]
     allow_loss: bool,
+    /// Store the options of the file although the primitive has entries. Their limits then also apply to those.
+    #[arg(long)]
+    set_options: bool,
 }
 
 #[derive(Serialize)]
@@ -75,7 +72,7 @@ struct Imported {
 #[derive(Default)]
 struct Survey {
     settings: Option<Settings>,
-    /// When the list expires, if the file is that of a list.
+    /// The latest time at which a whole key or list expires.
     parent_expires_at: Option<Timestamp>,
     losses: Vec<String>,
 }
@@ -101,7 +98,7 @@ impl Import {
         collection: Collection,
         call: Call<'_>,
     ) -> Result<(), Failure> {
-        let Self { file, layout, allow_loss, .. } = self;
+        let Self { file, layout, allow_loss, set_options, .. } = self;
         let (is_detected, from_line) = (layout.format.is_none(), layout.from_line);
         let columns = layout.rename(collection.columns()).map_err(Failure::usage)?;
         let input = files::open(file.as_deref())?;
@@ -116,20 +113,23 @@ impl Import {
         let settings = settings.unwrap_or_default();
         let pauses = settings.paused;
         let stored = call.stored_options().await?.and_then(|options| options.of_type);
-        let mut options = settings.new_options(call, stored.as_ref())?;
+        let mut options = settings.options(call)?.filter(|options| stored.as_ref() != Some(options));
+        // Like an undo, an import keeps the options of a primitive, and lets no new limit remove its entries.
+        if options.is_some() && stored.is_some() {
+            settings::note_kept(call, "it has its own");
+            options = None;
+        } else if options.is_some() && !set_options && collection.entries().try_next().await?.is_some() {
+            settings::note_kept(call, "it has entries: to store them, pass --set-options");
+            options = None;
+        }
         let entries =
             || source.entries().flatten().filter(|entry| entry.settings.is_none() && !entry.has_lease);
         let live = entries().filter(|entry| !entry.has_expired(Timestamp::now()));
         losses.extend(
             stop.or(capacity::loss(&collection, call, stored.as_ref().or(options.as_ref()), live)).await?,
         );
-        if let Collection::List(list) = &collection
-            && parent_expires_at.is_some()
-            && from_line <= 1
-            && list.len().await? > 0
-        {
-            losses
-                .push("the values that the list has already would expire with those of the file".to_owned());
+        if parent_expires_at.is_some() && from_line <= 1 {
+            losses.extend(stop.or(capacity::loss_by_ttl(&collection, entries())).await?);
         }
         accept_losses(&losses, allow_loss, "import")?;
 
@@ -157,7 +157,8 @@ impl Import {
             expired
                 .or_else(|error| if written.is_ok() { Err(incomplete(error, "its TTL")) } else { Ok(()) })?;
         }
-        written.map_err(|interruption| interruption.explain(source.unit(), imported, &collection))?;
+        let resume = if options.is_some() { "--set-options --from-line" } else { "--from-line" };
+        written.map_err(|interruption| interruption.explain(source.unit(), resume, imported, &collection))?;
         settings::store(call, options).await.map_err(|error| incomplete(error, "the options of the file"))?;
         printed
     }
@@ -194,9 +195,8 @@ impl Survey {
             survey.parent_expires_at = survey.parent_expires_at.max(entry.parent_expires_at);
             survey.settings = entry.settings.or(survey.settings);
             for name in entry.skipped {
-                let is_ttl = [EXPIRES_AT, KEY_EXPIRES_AT, LIST_EXPIRES_AT, TTL_LEFT].contains(&name.as_str());
-                if is_ttl && skipped.insert(name.clone()) {
-                    survey.losses.push(format!("this type has no {name}, so the entries would not expire"));
+                if TIMES.contains(&name.as_str()) && skipped.insert(name.clone()) {
+                    survey.losses.push(format!("this type cannot import the times in the column {name}"));
                 } else if skipped.len() < WARNINGS_MAX
                     && !ASSIGNED.contains(&name.as_str())
                     && skipped.insert(name.clone())
@@ -241,15 +241,15 @@ impl Counts {
 }
 
 impl Interruption {
-    fn explain(self, unit: &str, imported: u64, collection: &Collection) -> Failure {
+    fn explain(self, unit: &str, resume: &str, imported: u64, collection: &Collection) -> Failure {
         let Self { number, failure: Failure { exit, message, hint } } = self;
         let written = format!("all entries before {unit} {number} were written");
         let hint = if exit == Exit::AMBIGUOUS && collection.appends() {
             Some(format!(
-                "{written}, and up to {REQUEST_ENTRIES} more might be: check the last ones, then resume with --from-line"
+                "{written}, and up to {REQUEST_ENTRIES} more might be: check the last ones, then resume with {resume}"
             ))
         } else if imported > 0 {
-            Some(format!("{written}: resume with --from-line {number}"))
+            Some(format!("{written}: resume with {resume} {number}"))
         } else {
             hint
         };

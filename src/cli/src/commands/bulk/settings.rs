@@ -4,6 +4,7 @@ use prost::Name as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, SerializeOptions};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use synod_client::ErrorCode;
 use synod_client::controller::Options;
 use synod_client::internal::store_options;
 use synod_proto::primitive::v1::options::OfType;
@@ -70,12 +71,8 @@ impl Settings {
         serde_json::from_value(all).map_err(|error| error.to_string())
     }
 
-    /// Returns the options to store. Like an undo, an import keeps the options that a primitive has.
-    pub(super) fn new_options(
-        self,
-        call: Call<'_>,
-        stored: Option<&OfType>,
-    ) -> Result<Option<OfType>, Failure> {
+    /// Checks and returns the options.
+    pub(super) fn options(self, call: Call<'_>) -> Result<Option<OfType>, Failure> {
         let invalid = |problem: String| {
             Failure::usage(format!("invalid options in the file: {problem}"))
                 .hint("remove the entry that has them")
@@ -88,15 +85,15 @@ impl Settings {
         }
         let message = DynamicMessage::deserialize(descriptor()?, Value::Object(self.options));
         let message = message.map_err(|error| invalid(error.to_string()))?;
-        let new = message.transcode_to::<Options>().map_err(fault)?.of_type;
-        if stored.is_some() && stored != new.as_ref() {
-            notice(&format!(
-                "note: {} {:?} keeps its options, and gets none of the file",
-                call.kind, call.name
-            ));
-        }
-        Ok(new.filter(|_| stored.is_none()))
+        Ok(message.transcode_to::<Options>().map_err(fault)?.of_type)
     }
+}
+
+pub(super) fn note_kept(call: Call<'_>, why: &str) {
+    notice(&format!(
+        "note: {} {:?} gets none of the options of the file, because {why}",
+        call.kind, call.name
+    ));
 }
 
 pub(super) async fn store(call: Call<'_>, options: Option<OfType>) -> synod_client::Result<()> {
@@ -104,5 +101,11 @@ pub(super) async fn store(call: Call<'_>, options: Option<OfType>) -> synod_clie
     if call.access.existing {
         call.check_exists().await?;
     }
-    store_options(call.group, call.kind, call.name, options).await
+    match store_options(call.group, call.kind, call.name, options).await {
+        Err(error) if error.code() == ErrorCode::Conflict => {
+            note_kept(call, "it has got its own meanwhile");
+            Ok(())
+        }
+        stored => stored,
+    }
 }
