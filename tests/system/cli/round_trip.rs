@@ -99,7 +99,7 @@ async fn fill(group: &Group, kind: PrimitiveKind, name: &str, random: &mut Rando
             PrimitiveKind::Set => with(group.set(name).add(key), ttl, |it, ttl| it.ttl(ttl)).await.map(drop),
             PrimitiveKind::Hash => {
                 let set = with(group.hash(name).set(parent, [(key, value)]), ttl, |it, ttl| it.ttl(ttl));
-                with(set, (number % 2 == 0).then_some(HOUR * 20), |it, ttl| it.key_ttl(ttl)).await.map(drop)
+                with(set, number.is_multiple_of(2).then_some(HOUR * 20), |it, ttl| it.key_ttl(ttl)).await.map(drop)
             }
             PrimitiveKind::MultiMap => {
                 group.multimap(name).add(&parent, [key]).await.unwrap();
@@ -138,7 +138,7 @@ async fn add_job(
     let push = with(push, random.ttl(), |it, ttl| it.ttl(ttl));
     let push = if random.0.random() { push.id(format!("job-{number}")).duplicate_window(HOUR) } else { push };
     if !is_received {
-        return with(push, (number % 2 == 0).then_some(HOUR * 2), |it, delay| it.delay(delay)).await;
+        return with(push, number.is_multiple_of(2).then_some(HOUR * 2), |it, delay| it.delay(delay)).await;
     }
     push.await?;
     let delivery = queue.receive().visibility(HOUR).await?.remove(0);
@@ -288,7 +288,7 @@ async fn entry_that_expires_during_an_export_does_not_become_permanent() {
     let longest_key = "z".repeat(4_096);
     map.put(&longest_key, "permanent").await.unwrap();
     let churn = async {
-        for round in 0_u64.. {
+        for round in 0..u64::MAX {
             let puts = (0..32).fold(map.transaction(), |puts, number| {
                 puts.put(format!("{round}-{number}"), "").ttl(Duration::from_millis(1 + 3 * number))
             });

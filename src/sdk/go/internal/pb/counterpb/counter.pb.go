@@ -323,6 +323,7 @@ type IncrementRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
 	Delta         int64                           `protobuf:"varint,2,opt,name=delta,proto3" json:"delta,omitempty"`
+	Wrap          bool                            `protobuf:"varint,3,opt,name=wrap,proto3" json:"wrap,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -369,6 +370,13 @@ func (x *IncrementRequest) GetDelta() int64 {
 		return x.Delta
 	}
 	return 0
+}
+
+func (x *IncrementRequest) GetWrap() bool {
+	if x != nil {
+		return x.Wrap
+	}
+	return false
 }
 
 type IncrementResponse struct {
@@ -419,6 +427,7 @@ type DecrementRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
 	Delta         int64                           `protobuf:"varint,2,opt,name=delta,proto3" json:"delta,omitempty"`
+	Wrap          bool                            `protobuf:"varint,3,opt,name=wrap,proto3" json:"wrap,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -465,6 +474,13 @@ func (x *DecrementRequest) GetDelta() int64 {
 		return x.Delta
 	}
 	return 0
+}
+
+func (x *DecrementRequest) GetWrap() bool {
+	if x != nil {
+		return x.Wrap
+	}
+	return false
 }
 
 type DecrementResponse struct {
@@ -697,15 +713,17 @@ const file_synod_counter_v1_counter_proto_rawDesc = "" +
 	"\bexpected\x18\x02 \x01(\x03R\bexpected\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\x03R\x05value\"&\n" +
 	"\x0eUpdateResponse\x12\x14\n" +
-	"\x05value\x18\x01 \x01(\x03R\x05value\"n\n" +
+	"\x05value\x18\x01 \x01(\x03R\x05value\"\x82\x01\n" +
 	"\x10IncrementRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x14\n" +
-	"\x05delta\x18\x02 \x01(\x03R\x05delta\")\n" +
+	"\x05delta\x18\x02 \x01(\x03R\x05delta\x12\x12\n" +
+	"\x04wrap\x18\x03 \x01(\bR\x04wrap\")\n" +
 	"\x11IncrementResponse\x12\x14\n" +
-	"\x05value\x18\x01 \x01(\x03R\x05value\"n\n" +
+	"\x05value\x18\x01 \x01(\x03R\x05value\"\x82\x01\n" +
 	"\x10DecrementRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x14\n" +
-	"\x05delta\x18\x02 \x01(\x03R\x05delta\")\n" +
+	"\x05delta\x18\x02 \x01(\x03R\x05delta\x12\x12\n" +
+	"\x04wrap\x18\x03 \x01(\bR\x04wrap\")\n" +
 	"\x11DecrementResponse\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\x03R\x05value\"{\n" +
 	"\fWatchRequest\x12D\n" +

@@ -664,6 +664,7 @@ type IncrementRequest struct {
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
 	Key           string                          `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Delta         int64                           `protobuf:"zigzag64,3,opt,name=delta,proto3" json:"delta,omitempty"`
+	Wrap          bool                            `protobuf:"varint,4,opt,name=wrap,proto3" json:"wrap,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -717,6 +718,13 @@ func (x *IncrementRequest) GetDelta() int64 {
 		return x.Delta
 	}
 	return 0
+}
+
+func (x *IncrementRequest) GetWrap() bool {
+	if x != nil {
+		return x.Wrap
+	}
+	return false
 }
 
 type IncrementResponse struct {
@@ -2289,11 +2297,12 @@ const file_synod_map_v1_map_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1a\n" +
 	"\x06ttl_ms\x18\x03 \x01(\x04H\x00R\x05ttlMs\x88\x01\x01B\t\n" +
 	"\a_ttl_ms\"\x10\n" +
-	"\x0eExpireResponse\"\x80\x01\n" +
+	"\x0eExpireResponse\"\x94\x01\n" +
 	"\x10IncrementRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
-	"\x05delta\x18\x03 \x01(\x12R\x05delta\"C\n" +
+	"\x05delta\x18\x03 \x01(\x12R\x05delta\x12\x12\n" +
+	"\x04wrap\x18\x04 \x01(\bR\x04wrap\"C\n" +
 	"\x11IncrementResponse\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\x03R\x05value\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\"\x95\x01\n" +

@@ -52,12 +52,14 @@ class UpdateResponse(_message.Message):
     def __init__(self, value: _Optional[int] = ...) -> None: ...
 
 class IncrementRequest(_message.Message):
-    __slots__ = ("primitive", "delta")
+    __slots__ = ("primitive", "delta", "wrap")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     DELTA_FIELD_NUMBER: _ClassVar[int]
+    WRAP_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     delta: int
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., delta: _Optional[int] = ...) -> None: ...
+    wrap: bool
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., delta: _Optional[int] = ..., wrap: _Optional[bool] = ...) -> None: ...
 
 class IncrementResponse(_message.Message):
     __slots__ = ("value",)
@@ -66,12 +68,14 @@ class IncrementResponse(_message.Message):
     def __init__(self, value: _Optional[int] = ...) -> None: ...
 
 class DecrementRequest(_message.Message):
-    __slots__ = ("primitive", "delta")
+    __slots__ = ("primitive", "delta", "wrap")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     DELTA_FIELD_NUMBER: _ClassVar[int]
+    WRAP_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     delta: int
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., delta: _Optional[int] = ...) -> None: ...
+    wrap: bool
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., delta: _Optional[int] = ..., wrap: _Optional[bool] = ...) -> None: ...
 
 class DecrementResponse(_message.Message):
     __slots__ = ("value",)

@@ -93,8 +93,10 @@ class ImportRequest(_message.Message):
         revision: int
         def __init__(self, revision: _Optional[int] = ...) -> None: ...
     class SkipRevisions(_message.Message):
-        __slots__ = ()
-        def __init__(self) -> None: ...
+        __slots__ = ("provisional",)
+        PROVISIONAL_FIELD_NUMBER: _ClassVar[int]
+        provisional: bool
+        def __init__(self, provisional: _Optional[bool] = ...) -> None: ...
     IMPORT_ID_FIELD_NUMBER: _ClassVar[int]
     BEGIN_FIELD_NUMBER: _ClassVar[int]
     ADD_FIELD_NUMBER: _ClassVar[int]
@@ -222,7 +224,7 @@ class StateRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StateResponse(_message.Message):
-    __slots__ = ("state", "revision", "keys", "progress", "moved_from", "limits", "used_bytes", "supports_moves")
+    __slots__ = ("state", "revision", "keys", "progress", "moved_from", "limits", "used_bytes", "supports_moves", "is_provisional", "supports_provisional")
     class State(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         UNUSED: _ClassVar[StateResponse.State]
@@ -241,6 +243,8 @@ class StateResponse(_message.Message):
     LIMITS_FIELD_NUMBER: _ClassVar[int]
     USED_BYTES_FIELD_NUMBER: _ClassVar[int]
     SUPPORTS_MOVES_FIELD_NUMBER: _ClassVar[int]
+    IS_PROVISIONAL_FIELD_NUMBER: _ClassVar[int]
+    SUPPORTS_PROVISIONAL_FIELD_NUMBER: _ClassVar[int]
     state: StateResponse.State
     revision: int
     keys: int
@@ -249,4 +253,6 @@ class StateResponse(_message.Message):
     limits: _types_pb2.Limits
     used_bytes: int
     supports_moves: bool
-    def __init__(self, state: _Optional[_Union[StateResponse.State, str]] = ..., revision: _Optional[int] = ..., keys: _Optional[int] = ..., progress: _Optional[_Union[Move, _Mapping]] = ..., moved_from: _Optional[int] = ..., limits: _Optional[_Union[_types_pb2.Limits, _Mapping]] = ..., used_bytes: _Optional[int] = ..., supports_moves: _Optional[bool] = ...) -> None: ...
+    is_provisional: bool
+    supports_provisional: bool
+    def __init__(self, state: _Optional[_Union[StateResponse.State, str]] = ..., revision: _Optional[int] = ..., keys: _Optional[int] = ..., progress: _Optional[_Union[Move, _Mapping]] = ..., moved_from: _Optional[int] = ..., limits: _Optional[_Union[_types_pb2.Limits, _Mapping]] = ..., used_bytes: _Optional[int] = ..., supports_moves: _Optional[bool] = ..., is_provisional: _Optional[bool] = ..., supports_provisional: _Optional[bool] = ...) -> None: ...

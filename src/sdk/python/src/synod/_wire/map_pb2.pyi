@@ -124,14 +124,16 @@ class ExpireResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class IncrementRequest(_message.Message):
-    __slots__ = ("primitive", "key", "delta")
+    __slots__ = ("primitive", "key", "delta", "wrap")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     DELTA_FIELD_NUMBER: _ClassVar[int]
+    WRAP_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     key: str
     delta: int
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., key: _Optional[str] = ..., delta: _Optional[int] = ...) -> None: ...
+    wrap: bool
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., key: _Optional[str] = ..., delta: _Optional[int] = ..., wrap: _Optional[bool] = ...) -> None: ...
 
 class IncrementResponse(_message.Message):
     __slots__ = ("value", "version")

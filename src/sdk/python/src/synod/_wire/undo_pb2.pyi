@@ -8,14 +8,19 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Undo(_message.Message):
-    __slots__ = ("id", "raise_index", "check", "begin", "add", "commit", "finish")
+    __slots__ = ("id", "raise_index", "check", "begin", "add", "commit", "finish", "survey")
+    class Survey(_message.Message):
+        __slots__ = ("tokens_from",)
+        TOKENS_FROM_FIELD_NUMBER: _ClassVar[int]
+        tokens_from: int
+        def __init__(self, tokens_from: _Optional[int] = ...) -> None: ...
     class Raise(_message.Message):
         __slots__ = ("index",)
         INDEX_FIELD_NUMBER: _ClassVar[int]
         index: int
         def __init__(self, index: _Optional[int] = ...) -> None: ...
     class Begin(_message.Message):
-        __slots__ = ("level", "temporary", "replace", "state_bytes", "object_bytes", "message_bytes", "earlier_bytes")
+        __slots__ = ("level", "temporary", "replace", "state_bytes", "object_bytes", "message_bytes", "earlier_bytes", "is_adapted", "expired")
         LEVEL_FIELD_NUMBER: _ClassVar[int]
         TEMPORARY_FIELD_NUMBER: _ClassVar[int]
         REPLACE_FIELD_NUMBER: _ClassVar[int]
@@ -23,6 +28,8 @@ class Undo(_message.Message):
         OBJECT_BYTES_FIELD_NUMBER: _ClassVar[int]
         MESSAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
         EARLIER_BYTES_FIELD_NUMBER: _ClassVar[int]
+        IS_ADAPTED_FIELD_NUMBER: _ClassVar[int]
+        EXPIRED_FIELD_NUMBER: _ClassVar[int]
         level: int
         temporary: bool
         replace: bool
@@ -30,15 +37,19 @@ class Undo(_message.Message):
         object_bytes: int
         message_bytes: int
         earlier_bytes: int
-        def __init__(self, level: _Optional[int] = ..., temporary: _Optional[bool] = ..., replace: _Optional[bool] = ..., state_bytes: _Optional[int] = ..., object_bytes: _Optional[int] = ..., message_bytes: _Optional[int] = ..., earlier_bytes: _Optional[int] = ...) -> None: ...
+        is_adapted: bool
+        expired: int
+        def __init__(self, level: _Optional[int] = ..., temporary: _Optional[bool] = ..., replace: _Optional[bool] = ..., state_bytes: _Optional[int] = ..., object_bytes: _Optional[int] = ..., message_bytes: _Optional[int] = ..., earlier_bytes: _Optional[int] = ..., is_adapted: _Optional[bool] = ..., expired: _Optional[int] = ...) -> None: ...
     class Add(_message.Message):
         __slots__ = ("records",)
         RECORDS_FIELD_NUMBER: _ClassVar[int]
         records: _containers.RepeatedCompositeFieldContainer[Undo.Record]
         def __init__(self, records: _Optional[_Iterable[_Union[Undo.Record, _Mapping]]] = ...) -> None: ...
     class Commit(_message.Message):
-        __slots__ = ()
-        def __init__(self) -> None: ...
+        __slots__ = ("keeps_options",)
+        KEEPS_OPTIONS_FIELD_NUMBER: _ClassVar[int]
+        keeps_options: bool
+        def __init__(self, keeps_options: _Optional[bool] = ...) -> None: ...
     class Finish(_message.Message):
         __slots__ = ()
         def __init__(self) -> None: ...
@@ -60,6 +71,7 @@ class Undo(_message.Message):
     ADD_FIELD_NUMBER: _ClassVar[int]
     COMMIT_FIELD_NUMBER: _ClassVar[int]
     FINISH_FIELD_NUMBER: _ClassVar[int]
+    SURVEY_FIELD_NUMBER: _ClassVar[int]
     id: int
     raise_index: Undo.Raise
     check: Undo.Begin
@@ -67,10 +79,27 @@ class Undo(_message.Message):
     add: Undo.Add
     commit: Undo.Commit
     finish: Undo.Finish
-    def __init__(self, id: _Optional[int] = ..., raise_index: _Optional[_Union[Undo.Raise, _Mapping]] = ..., check: _Optional[_Union[Undo.Begin, _Mapping]] = ..., begin: _Optional[_Union[Undo.Begin, _Mapping]] = ..., add: _Optional[_Union[Undo.Add, _Mapping]] = ..., commit: _Optional[_Union[Undo.Commit, _Mapping]] = ..., finish: _Optional[_Union[Undo.Finish, _Mapping]] = ...) -> None: ...
+    survey: Undo.Survey
+    def __init__(self, id: _Optional[int] = ..., raise_index: _Optional[_Union[Undo.Raise, _Mapping]] = ..., check: _Optional[_Union[Undo.Begin, _Mapping]] = ..., begin: _Optional[_Union[Undo.Begin, _Mapping]] = ..., add: _Optional[_Union[Undo.Add, _Mapping]] = ..., commit: _Optional[_Union[Undo.Commit, _Mapping]] = ..., finish: _Optional[_Union[Undo.Finish, _Mapping]] = ..., survey: _Optional[_Union[Undo.Survey, _Mapping]] = ...) -> None: ...
 
 class UndoResponse(_message.Message):
-    __slots__ = ("id", "request_bytes", "exists", "is_kept", "has_ended", "problem", "restored", "kept", "removed", "added_bytes")
+    __slots__ = ("id", "request_bytes", "exists", "is_kept", "has_ended", "problem", "restored", "kept", "removed", "added_bytes", "clock", "held_tokens", "next_tokens", "expired", "no_room", "leased", "keeps_options")
+    class Token(_message.Message):
+        __slots__ = ("lock", "fence")
+        LOCK_FIELD_NUMBER: _ClassVar[int]
+        FENCE_FIELD_NUMBER: _ClassVar[int]
+        lock: int
+        fence: int
+        def __init__(self, lock: _Optional[int] = ..., fence: _Optional[int] = ...) -> None: ...
+    class Clock(_message.Message):
+        __slots__ = ("wall_ms", "wall_offset_ms", "epoch")
+        WALL_MS_FIELD_NUMBER: _ClassVar[int]
+        WALL_OFFSET_MS_FIELD_NUMBER: _ClassVar[int]
+        EPOCH_FIELD_NUMBER: _ClassVar[int]
+        wall_ms: int
+        wall_offset_ms: int
+        epoch: int
+        def __init__(self, wall_ms: _Optional[int] = ..., wall_offset_ms: _Optional[int] = ..., epoch: _Optional[int] = ...) -> None: ...
     ID_FIELD_NUMBER: _ClassVar[int]
     REQUEST_BYTES_FIELD_NUMBER: _ClassVar[int]
     EXISTS_FIELD_NUMBER: _ClassVar[int]
@@ -81,6 +110,13 @@ class UndoResponse(_message.Message):
     KEPT_FIELD_NUMBER: _ClassVar[int]
     REMOVED_FIELD_NUMBER: _ClassVar[int]
     ADDED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    CLOCK_FIELD_NUMBER: _ClassVar[int]
+    HELD_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_FIELD_NUMBER: _ClassVar[int]
+    NO_ROOM_FIELD_NUMBER: _ClassVar[int]
+    LEASED_FIELD_NUMBER: _ClassVar[int]
+    KEEPS_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     id: int
     request_bytes: int
     exists: bool
@@ -91,4 +127,11 @@ class UndoResponse(_message.Message):
     kept: int
     removed: int
     added_bytes: int
-    def __init__(self, id: _Optional[int] = ..., request_bytes: _Optional[int] = ..., exists: _Optional[bool] = ..., is_kept: _Optional[bool] = ..., has_ended: _Optional[bool] = ..., problem: _Optional[str] = ..., restored: _Optional[int] = ..., kept: _Optional[int] = ..., removed: _Optional[int] = ..., added_bytes: _Optional[int] = ...) -> None: ...
+    clock: UndoResponse.Clock
+    held_tokens: _containers.RepeatedCompositeFieldContainer[UndoResponse.Token]
+    next_tokens: int
+    expired: int
+    no_room: int
+    leased: int
+    keeps_options: bool
+    def __init__(self, id: _Optional[int] = ..., request_bytes: _Optional[int] = ..., exists: _Optional[bool] = ..., is_kept: _Optional[bool] = ..., has_ended: _Optional[bool] = ..., problem: _Optional[str] = ..., restored: _Optional[int] = ..., kept: _Optional[int] = ..., removed: _Optional[int] = ..., added_bytes: _Optional[int] = ..., clock: _Optional[_Union[UndoResponse.Clock, _Mapping]] = ..., held_tokens: _Optional[_Iterable[_Union[UndoResponse.Token, _Mapping]]] = ..., next_tokens: _Optional[int] = ..., expired: _Optional[int] = ..., no_room: _Optional[int] = ..., leased: _Optional[int] = ..., keeps_options: _Optional[bool] = ...) -> None: ...

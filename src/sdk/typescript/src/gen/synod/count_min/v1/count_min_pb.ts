@@ -77,7 +77,7 @@ export type Increment = Message<"synod.count_min.v1.Increment"> & {
   item: Uint8Array;
 
   /**
-   * Number to add. Not set: 1. A count stops at 4,294,967,295.
+   * Number to add. Not set: 1. INVALID if the estimate would exceed 4,294,967,295. Below feature level 6, it stops there.
    *
    * @generated from field: optional uint32 count = 2;
    */

@@ -10,12 +10,12 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file synod/primitive/v1/undo.proto.
  */
 export const file_synod_primitive_v1_undo: GenFile = /*@__PURE__*/
-  fileDesc("Ch1zeW5vZC9wcmltaXRpdmUvdjEvdW5kby5wcm90bxISc3lub2QucHJpbWl0aXZlLnYxIosFCgRVbmRvEgoKAmlkGAEgASgEEjUKC3JhaXNlX2luZGV4GAIgASgLMh4uc3lub2QucHJpbWl0aXZlLnYxLlVuZG8uUmFpc2VIABIvCgVjaGVjaxgDIAEoCzIeLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkJlZ2luSAASLwoFYmVnaW4YBCABKAsyHi5zeW5vZC5wcmltaXRpdmUudjEuVW5kby5CZWdpbkgAEisKA2FkZBgFIAEoCzIcLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkFkZEgAEjEKBmNvbW1pdBgGIAEoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkNvbW1pdEgAEjEKBmZpbmlzaBgHIAEoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkZpbmlzaEgAGhYKBVJhaXNlEg0KBWluZGV4GAEgASgEGpMBCgVCZWdpbhINCgVsZXZlbBgBIAEoDRIRCgl0ZW1wb3JhcnkYAiABKAgSDwoHcmVwbGFjZRgDIAEoCBITCgtzdGF0ZV9ieXRlcxgEIAEoBBIUCgxvYmplY3RfYnl0ZXMYBSABKAQSFQoNbWVzc2FnZV9ieXRlcxgGIAEoBBIVCg1lYXJsaWVyX2J5dGVzGAcgASgEGjcKA0FkZBIwCgdyZWNvcmRzGAEgAygLMh8uc3lub2QucHJpbWl0aXZlLnYxLlVuZG8uUmVjb3JkGggKBkNvbW1pdBoICgZGaW5pc2gaSAoGUmVjb3JkEg0KBXRhYmxlGAEgASgNEhMKC2luX2NvbnRlbnRzGAIgASgIEgsKA2tleRgDIAEoDBINCgV2YWx1ZRgEIAEoDEIGCgRzdGVwIrwBCgxVbmRvUmVzcG9uc2USCgoCaWQYASABKAQSFQoNcmVxdWVzdF9ieXRlcxgCIAEoBBIOCgZleGlzdHMYAyABKAgSDwoHaXNfa2VwdBgEIAEoCBIRCgloYXNfZW5kZWQYBSABKAgSDwoHcHJvYmxlbRgGIAEoCRIQCghyZXN0b3JlZBgHIAEoBBIMCgRrZXB0GAggASgEEg8KB3JlbW92ZWQYCSABKAQSEwoLYWRkZWRfYnl0ZXMYCiABKARiBnByb3RvMw");
+  fileDesc("Ch1zeW5vZC9wcmltaXRpdmUvdjEvdW5kby5wcm90bxISc3lub2QucHJpbWl0aXZlLnYxIq4GCgRVbmRvEgoKAmlkGAEgASgEEjUKC3JhaXNlX2luZGV4GAIgASgLMh4uc3lub2QucHJpbWl0aXZlLnYxLlVuZG8uUmFpc2VIABIvCgVjaGVjaxgDIAEoCzIeLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkJlZ2luSAASLwoFYmVnaW4YBCABKAsyHi5zeW5vZC5wcmltaXRpdmUudjEuVW5kby5CZWdpbkgAEisKA2FkZBgFIAEoCzIcLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkFkZEgAEjEKBmNvbW1pdBgGIAEoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkNvbW1pdEgAEjEKBmZpbmlzaBgHIAEoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkZpbmlzaEgAEjEKBnN1cnZleRgIIAEoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLlN1cnZleUgAGjIKBlN1cnZleRIYCgt0b2tlbnNfZnJvbRgBIAEoBkgAiAEBQg4KDF90b2tlbnNfZnJvbRoWCgVSYWlzZRINCgVpbmRleBgBIAEoBBq4AQoFQmVnaW4SDQoFbGV2ZWwYASABKA0SEQoJdGVtcG9yYXJ5GAIgASgIEg8KB3JlcGxhY2UYAyABKAgSEwoLc3RhdGVfYnl0ZXMYBCABKAQSFAoMb2JqZWN0X2J5dGVzGAUgASgEEhUKDW1lc3NhZ2VfYnl0ZXMYBiABKAQSFQoNZWFybGllcl9ieXRlcxgHIAEoBBISCgppc19hZGFwdGVkGAggASgIEg8KB2V4cGlyZWQYCSABKAQaNwoDQWRkEjAKB3JlY29yZHMYASADKAsyHy5zeW5vZC5wcmltaXRpdmUudjEuVW5kby5SZWNvcmQaHwoGQ29tbWl0EhUKDWtlZXBzX29wdGlvbnMYASABKAgaCAoGRmluaXNoGkgKBlJlY29yZBINCgV0YWJsZRgBIAEoDRITCgtpbl9jb250ZW50cxgCIAEoCBILCgNrZXkYAyABKAwSDQoFdmFsdWUYBCABKAxCBgoEc3RlcCKKBAoMVW5kb1Jlc3BvbnNlEgoKAmlkGAEgASgEEhUKDXJlcXVlc3RfYnl0ZXMYAiABKAQSDgoGZXhpc3RzGAMgASgIEg8KB2lzX2tlcHQYBCABKAgSEQoJaGFzX2VuZGVkGAUgASgIEg8KB3Byb2JsZW0YBiABKAkSEAoIcmVzdG9yZWQYByABKAQSDAoEa2VwdBgIIAEoBBIPCgdyZW1vdmVkGAkgASgEEhMKC2FkZGVkX2J5dGVzGAogASgEEjUKBWNsb2NrGAsgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlVuZG9SZXNwb25zZS5DbG9jaxI7CgtoZWxkX3Rva2VucxgMIAMoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvUmVzcG9uc2UuVG9rZW4SGAoLbmV4dF90b2tlbnMYESABKAZIAIgBARIPCgdleHBpcmVkGA0gASgEEg8KB25vX3Jvb20YDiABKAQSDgoGbGVhc2VkGA8gASgEEhUKDWtlZXBzX29wdGlvbnMYECABKAgaJAoFVG9rZW4SDAoEbG9jaxgBIAEoBhINCgVmZW5jZRgCIAEoBBo/CgVDbG9jaxIPCgd3YWxsX21zGAEgASgEEhYKDndhbGxfb2Zmc2V0X21zGAIgASgSEg0KBWVwb2NoGAMgASgGQg4KDF9uZXh0X3Rva2Vuc2IGcHJvdG8z");
 
 /**
  * A step of `synod backup undo`, which brings the records of a primitive from a backup to this partition. Only that command
  * sends it: the records are in the format of the state. `first_use` of the command names the primitive, with its options in the
- * backup. Returns an UndoResponse. Requires feature level 5, a session, and the permission to administer the whole group.
+ * backup. Returns an UndoResponse. Requires feature level 6, a session, and the permission to administer the whole group.
  *
  * PERSISTED.
  *
@@ -74,6 +74,12 @@ export type Undo = Message<"synod.primitive.v1.Undo"> & {
      */
     value: Undo_Finish;
     case: "finish";
+  } | {
+    /**
+     * @generated from field: synod.primitive.v1.Undo.Survey survey = 8;
+     */
+    value: Undo_Survey;
+    case: "survey";
   } | { case: undefined; value?: undefined };
 };
 
@@ -83,6 +89,27 @@ export type Undo = Message<"synod.primitive.v1.Undo"> & {
  */
 export const UndoSchema: GenMessage<Undo> = /*@__PURE__*/
   messageDesc(file_synod_primitive_v1_undo, 0);
+
+/**
+ * Asks for what the client must know to adapt the records. Changes nothing, and needs no primitive.
+ *
+ * @generated from message synod.primitive.v1.Undo.Survey
+ */
+export type Undo_Survey = Message<"synod.primitive.v1.Undo.Survey"> & {
+  /**
+   * Also asks for a page of the fencing tokens that are held: 0 for the first, then `next_tokens`.
+   *
+   * @generated from field: optional fixed64 tokens_from = 1;
+   */
+  tokensFrom?: bigint | undefined;
+};
+
+/**
+ * Describes the message synod.primitive.v1.Undo.Survey.
+ * Use `create(Undo_SurveySchema)` to create a new message.
+ */
+export const Undo_SurveySchema: GenMessage<Undo_Survey> = /*@__PURE__*/
+  messageDesc(file_synod_primitive_v1_undo, 0, 0);
 
 /**
  * Lets the index of the partition continue above a number of the backup. Needs no primitive.
@@ -101,7 +128,7 @@ export type Undo_Raise = Message<"synod.primitive.v1.Undo.Raise"> & {
  * Use `create(Undo_RaiseSchema)` to create a new message.
  */
 export const Undo_RaiseSchema: GenMessage<Undo_Raise> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_undo, 0, 0);
+  messageDesc(file_synod_primitive_v1_undo, 0, 1);
 
 /**
  * Reserves a hidden place for the records, until the session ends.
@@ -153,6 +180,20 @@ export type Undo_Begin = Message<"synod.primitive.v1.Undo.Begin"> & {
    * @generated from field: uint64 earlier_bytes = 7;
    */
   earlierBytes: bigint;
+
+  /**
+   * That the records have the log time of this partition, and no fencing token above a held one. Must be set.
+   *
+   * @generated from field: bool is_adapted = 8;
+   */
+  isAdapted: boolean;
+
+  /**
+   * How many keys or messages have expired since the backup.
+   *
+   * @generated from field: uint64 expired = 9;
+   */
+  expired: bigint;
 };
 
 /**
@@ -160,7 +201,7 @@ export type Undo_Begin = Message<"synod.primitive.v1.Undo.Begin"> & {
  * Use `create(Undo_BeginSchema)` to create a new message.
  */
 export const Undo_BeginSchema: GenMessage<Undo_Begin> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_undo, 0, 1);
+  messageDesc(file_synod_primitive_v1_undo, 0, 2);
 
 /**
  * @generated from message synod.primitive.v1.Undo.Add
@@ -177,12 +218,18 @@ export type Undo_Add = Message<"synod.primitive.v1.Undo.Add"> & {
  * Use `create(Undo_AddSchema)` to create a new message.
  */
 export const Undo_AddSchema: GenMessage<Undo_Add> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_undo, 0, 2);
+  messageDesc(file_synod_primitive_v1_undo, 0, 3);
 
 /**
  * @generated from message synod.primitive.v1.Undo.Commit
  */
 export type Undo_Commit = Message<"synod.primitive.v1.Undo.Commit"> & {
+  /**
+   * Whether any partition has returned `keeps_options`. A primitive must have the same options on all of them.
+   *
+   * @generated from field: bool keeps_options = 1;
+   */
+  keepsOptions: boolean;
 };
 
 /**
@@ -190,7 +237,7 @@ export type Undo_Commit = Message<"synod.primitive.v1.Undo.Commit"> & {
  * Use `create(Undo_CommitSchema)` to create a new message.
  */
 export const Undo_CommitSchema: GenMessage<Undo_Commit> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_undo, 0, 3);
+  messageDesc(file_synod_primitive_v1_undo, 0, 4);
 
 /**
  * @generated from message synod.primitive.v1.Undo.Finish
@@ -203,7 +250,7 @@ export type Undo_Finish = Message<"synod.primitive.v1.Undo.Finish"> & {
  * Use `create(Undo_FinishSchema)` to create a new message.
  */
 export const Undo_FinishSchema: GenMessage<Undo_Finish> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_undo, 0, 4);
+  messageDesc(file_synod_primitive_v1_undo, 0, 5);
 
 /**
  * @generated from message synod.primitive.v1.Undo.Record
@@ -241,7 +288,7 @@ export type Undo_Record = Message<"synod.primitive.v1.Undo.Record"> & {
  * Use `create(Undo_RecordSchema)` to create a new message.
  */
 export const Undo_RecordSchema: GenMessage<Undo_Record> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_undo, 0, 5);
+  messageDesc(file_synod_primitive_v1_undo, 0, 6);
 
 /**
  * PERSISTED.
@@ -257,7 +304,7 @@ export type UndoResponse = Message<"synod.primitive.v1.UndoResponse"> & {
   id: bigint;
 
   /**
-   * After `raise_index`: the maximum size of a command.
+   * After `survey` and `raise_index`: the maximum size of a command.
    *
    * @generated from field: uint64 request_bytes = 2;
    */
@@ -314,6 +361,49 @@ export type UndoResponse = Message<"synod.primitive.v1.UndoResponse"> & {
    * @generated from field: uint64 added_bytes = 10;
    */
   addedBytes: bigint;
+
+  /**
+   * After `survey`.
+   *
+   * @generated from field: synod.primitive.v1.UndoResponse.Clock clock = 11;
+   */
+  clock?: UndoResponse_Clock | undefined;
+
+  /**
+   * After `survey`: the lowest fencing token of each lock, semaphore and election that is held, and the next page, if any.
+   *
+   * @generated from field: repeated synod.primitive.v1.UndoResponse.Token held_tokens = 12;
+   */
+  heldTokens: UndoResponse_Token[];
+
+  /**
+   * @generated from field: optional fixed64 next_tokens = 17;
+   */
+  nextTokens?: bigint | undefined;
+
+  /**
+   * The keys or messages that are left out, by the reason: a TTL or maximum age, a limit of the primitive, a lease.
+   *
+   * @generated from field: uint64 expired = 13;
+   */
+  expired: bigint;
+
+  /**
+   * @generated from field: uint64 no_room = 14;
+   */
+  noRoom: bigint;
+
+  /**
+   * @generated from field: uint64 leased = 15;
+   */
+  leased: bigint;
+
+  /**
+   * Whether the options of the backup are left out: the primitive has others, or they would harm its data.
+   *
+   * @generated from field: bool keeps_options = 16;
+   */
+  keepsOptions: boolean;
 };
 
 /**
@@ -322,4 +412,59 @@ export type UndoResponse = Message<"synod.primitive.v1.UndoResponse"> & {
  */
 export const UndoResponseSchema: GenMessage<UndoResponse> = /*@__PURE__*/
   messageDesc(file_synod_primitive_v1_undo, 1);
+
+/**
+ * As FenceGuard.
+ *
+ * @generated from message synod.primitive.v1.UndoResponse.Token
+ */
+export type UndoResponse_Token = Message<"synod.primitive.v1.UndoResponse.Token"> & {
+  /**
+   * @generated from field: fixed64 lock = 1;
+   */
+  lock: bigint;
+
+  /**
+   * @generated from field: uint64 fence = 2;
+   */
+  fence: bigint;
+};
+
+/**
+ * Describes the message synod.primitive.v1.UndoResponse.Token.
+ * Use `create(UndoResponse_TokenSchema)` to create a new message.
+ */
+export const UndoResponse_TokenSchema: GenMessage<UndoResponse_Token> = /*@__PURE__*/
+  messageDesc(file_synod_primitive_v1_undo, 1, 0);
+
+/**
+ * @generated from message synod.primitive.v1.UndoResponse.Clock
+ */
+export type UndoResponse_Clock = Message<"synod.primitive.v1.UndoResponse.Clock"> & {
+  /**
+   * @generated from field: uint64 wall_ms = 1;
+   */
+  wallMs: bigint;
+
+  /**
+   * Wall time minus log time.
+   *
+   * @generated from field: sint64 wall_offset_ms = 2;
+   */
+  wallOffsetMs: bigint;
+
+  /**
+   * The same number in a backup shows that the log time of this partition continues that of the backup. 0: unknown.
+   *
+   * @generated from field: fixed64 epoch = 3;
+   */
+  epoch: bigint;
+};
+
+/**
+ * Describes the message synod.primitive.v1.UndoResponse.Clock.
+ * Use `create(UndoResponse_ClockSchema)` to create a new message.
+ */
+export const UndoResponse_ClockSchema: GenMessage<UndoResponse_Clock> = /*@__PURE__*/
+  messageDesc(file_synod_primitive_v1_undo, 1, 1);
 
