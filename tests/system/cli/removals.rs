@@ -79,9 +79,15 @@ async fn empty_argument_or_variable_deletes_nothing() {
     }
     let output = synod.run(&["keyspace", "delete", "k", "--prefix", ""]).await;
     assert!(output.code == 2 && output.err.contains("--prefix is empty"), "{output:?}");
-    for variable in
-        ["SYNOD_APPLICATION", "SYNOD_GROUP", "SYNOD_NAMESPACE", "SYNOD_CREDENTIALS", "SYNOD_TOKEN"]
-    {
+    for variable in [
+        "SYNOD_APPLICATION",
+        "SYNOD_GROUP",
+        "SYNOD_NAMESPACE",
+        "SYNOD_CREDENTIALS",
+        "SYNOD_TOKEN",
+        "SYNOD_TLS_DIR",
+        "SYNOD_TIMEOUT",
+    ] {
         let output =
             synod.command(&words("keyspace delete k --all")).env(variable, "").output().await.unwrap();
         let is_named = String::from_utf8_lossy(&output.stderr).contains(&format!("{variable} is empty"));

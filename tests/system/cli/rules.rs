@@ -75,11 +75,9 @@ async fn no_verb_loses_data_or_keeps_running_when_its_output_fails() {
             synod.run(&[example[0], "export", "mistyped", old.to_str().unwrap(), "--existing"]).await;
         assert!(output.code == 3 && !output.err.contains("warning"), "{example:?}: {output:?}");
         assert_eq!(std::fs::read_to_string(&old).unwrap(), "old");
-        // These two cannot be told from one that was emptied.
-        let (code, content) = if ["list", "queue"].contains(&example[0]) { (0, "") } else { (3, "old") };
         let output = synod.run(&[example[0], "export", "mistyped", old.to_str().unwrap()]).await;
-        assert!(output.code == code && output.err.contains("mistyped"), "{example:?}: {output:?}");
-        assert_eq!(std::fs::read_to_string(&old).unwrap(), content);
+        assert!(output.code == 3 && output.err.contains("mistyped"), "{example:?}: {output:?}");
+        assert_eq!(std::fs::read_to_string(&old).unwrap(), "old");
     }
 
     synod.line("queue push jobs job").await;
@@ -176,7 +174,10 @@ async fn full_work_queue_rejects_messages_unless_it_discards_and_counts_them() {
     synod.line("stream create-consumer s c").await;
     synod.line("stream publish s a first").await;
     let full = synod.run(&words("stream publish s a second")).await;
-    assert!(full.code == 5 && full.err.contains("the stream is full"), "{full:?}");
+    assert!(
+        full.code == 5 && full.err.contains("the stream is full") && full.err.contains("--discard-old"),
+        "{full:?}"
+    );
     let kept = synod.run(&words("stream configure s --unset reject-new")).await;
     assert!(kept.code == 4 && kept.err.contains("--reject-new still applies"), "{kept:?}");
     let changes = synod.line("stream configure s --discard-old").await;

@@ -129,7 +129,11 @@ impl<T: Args> Configure<T> {
             let stored = call.stored_options().await?;
             let before = flags_of::<T>(stored.as_ref());
             let conditional = Call { if_options: Some(&stored), ..call };
-            Ok(store(conditional, self.options(&before)?).await.map(|()| before))
+            let options = self.options(&before)?;
+            if stored.is_none() && self.only_removes() {
+                call.check_exists().await?;
+            }
+            Ok(store(conditional, options).await.map(|()| before))
         })
         .await?;
         let after = flags_of::<T>(call.stored_options().await?.as_ref());
@@ -141,12 +145,20 @@ impl<T: Args> Configure<T> {
         })
     }
 
+    /// Whether the command names only options to remove. It then creates nothing, because the name is probably misspelled.
+    pub(super) fn only_removes(&self) -> bool {
+        let names_any = !self.unset.is_empty() || !self.given.is_empty();
+        names_any && self.given.keys().all(|name| name.starts_with("no-"))
+    }
+
     /// Returns the options to store. `before` are the stored ones.
     pub(super) fn options(&self, before: &Flags) -> Result<T, Failure> {
+        if let Some(name) = self.unset.iter().find(|name| self.given.contains_key(*name)) {
+            return Err(Failure::usage(format!("--{name} and --unset {name} are set: use only one")));
+        }
         let parser = parser::<T>();
         let names = parser.get_arguments().filter_map(Arg::get_long);
-        let names: Vec<_> =
-            names.filter(|name| !name.starts_with("no-") && !self.given.contains_key(*name)).collect();
+        let names: Vec<_> = names.filter(|name| !name.starts_with("no-")).collect();
         if let Some(invalid) = self.unset.iter().find(|name| !names.contains(&name.as_str())) {
             return Err(Failure::usage(format!("cannot unset {invalid:?}: use one of {}", names.join(", "))));
         }

@@ -1,7 +1,7 @@
 //! Rejects empty arguments and variables. In a script, they come from a variable that is unset by mistake, and most would mean
 //! "everything" or "the default". An argument is rejected unless this file names it.
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
@@ -30,18 +30,43 @@ fn can_be_empty(arg: &Arg) -> bool {
 /// Checks the arguments of a command and of its selected subcommands.
 pub(crate) fn reject_empty(command: &Command, matches: &ArgMatches) -> Result<(), clap::Error> {
     if let Some(problem) = command.get_arguments().find_map(|arg| problem(arg, matches)) {
-        return Err(clap::Error::raw(ErrorKind::InvalidValue, problem + "\n"));
+        return Err(invalid(problem));
     }
     let selected =
         matches.subcommand().and_then(|(name, inner)| Some((command.find_subcommand(name)?, inner)));
     selected.map_or(Ok(()), |(subcommand, inner)| reject_empty(subcommand, inner))
 }
 
+/// Returns the error for an empty variable, if the parser of its option has rejected it. The parser names only the option.
+pub(super) fn variable_behind(error: &clap::Error, program: &Command) -> Option<clap::Error> {
+    error.get(ContextKind::InvalidValue).filter(|value| value.to_string().is_empty())?;
+    let option = error.get(ContextKind::InvalidArg)?.to_string();
+    let long = option.strip_prefix("--")?.split([' ', '=', '[']).next()?;
+    empty_variable(program, long).map(|name| invalid(of_variable(name)))
+}
+
+/// Finds an empty variable of an option in a command or below it.
+fn empty_variable<'a>(command: &'a Command, long: &str) -> Option<&'a str> {
+    let options = command.get_arguments().filter(|arg| arg.get_long() == Some(long));
+    let own = options.filter_map(|arg| arg.get_env()?.to_str()).find(|name| is_empty(name));
+    own.or_else(|| command.get_subcommands().find_map(|inner| empty_variable(inner, long)))
+}
+
+fn is_empty(variable: &str) -> bool {
+    std::env::var_os(variable).is_some_and(|value| value.is_empty())
+}
+
+fn of_variable(name: &str) -> String {
+    format!("the variable {name} is empty: give it a value, or unset it")
+}
+
+fn invalid(problem: String) -> clap::Error {
+    clap::Error::raw(ErrorKind::InvalidValue, problem + "\n")
+}
+
 fn problem(arg: &Arg, matches: &ArgMatches) -> Option<String> {
-    let of_variable = |name: &str| format!("the variable {name} is empty: give it a value, or unset it");
-    let is_empty = |name: &&str| std::env::var_os(name).is_some_and(|value| value.is_empty());
     if arg.get_long() == Some("controller")
-        && let Some(name) = SECRETS.into_iter().find(is_empty)
+        && let Some(name) = SECRETS.into_iter().find(|name| is_empty(name))
     {
         return Some(of_variable(name));
     }

@@ -83,7 +83,10 @@ fn try_parse(program: &mut Command, arguments: Vec<OsString>) -> Result<ArgMatch
         *word = "--version".into();
     }
     let matches = program.try_get_matches_from_mut(&arguments);
-    let matches = matches.map_err(|error| habits::with_tip(error, program, &arguments))?;
+    let matches = matches.map_err(|error| {
+        empty::variable_behind(&error, program)
+            .unwrap_or_else(|| habits::with_tip(error, program, &arguments))
+    })?;
     reject_empty(program, &matches).map(|()| matches)
 }
 

@@ -225,6 +225,9 @@ async fn create(
 ) -> Result<(), Failure> {
     let (before, after) = configure::until_uncontested(async || {
         let stored = find_consumer(stream, name).await?.map(|info| info.options);
+        if stored.is_none() && settings.only_removes() {
+            return Err(Failure::not_found(format!("consumer {name:?} does not exist")));
+        }
         let before = stored.as_ref().map(flags_of);
         // Only programs can set this option.
         let acknowledgment = stored.as_ref().map(|stored| stored.acknowledgment).unwrap_or_default();

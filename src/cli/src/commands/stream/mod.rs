@@ -7,8 +7,8 @@ mod options;
 mod receipts;
 
 use serde::Serialize;
-use synod_client::Stream;
 use synod_client::stream::{Change, Info, Message as StreamMessage, Purge};
+use synod_client::{ErrorCode, Stream};
 
 use self::options::StreamOptions;
 pub(super) use self::receipts::receipt_of;
@@ -193,7 +193,7 @@ impl Verbs for Verb {
                 if let Some(sequence) = if_last {
                     publish = publish.if_last(sequence);
                 }
-                let published = publish.await?;
+                let published = publish.await.map_err(not_published)?;
                 let (sequence, duplicate) = (published.sequence, published.is_duplicate);
                 printer.result(&Published { sequence, duplicate }, &sequence.to_string())?;
             }
@@ -275,6 +275,18 @@ fn report(change: Change) -> Report<Record> {
         _ => ("deleted".to_owned(), Record::Deleted),
     };
     Report { text, record }
+}
+
+/// Adds the remedies for a full stream to the general hint, because other limits have the same code.
+fn not_published(error: synod_client::Error) -> Failure {
+    const REMEDIES: &str = "if the stream is full, let its consumers catch up, or use `synod stream configure` with a higher limit or --discard-old";
+    let is_exhausted = error.code() == ErrorCode::ResourceExhausted;
+    let failure = Failure::from(error);
+    if !is_exhausted {
+        return failure;
+    }
+    let general = failure.hint.as_ref().map(|hint| format!("; otherwise: {hint}")).unwrap_or_default();
+    failure.hint(format!("{REMEDIES}{general}"))
 }
 
 /// Applies the options that are set. An explicit 0 or empty text is not the same as no option.
