@@ -33,6 +33,8 @@ const WINDOW_TIMEOUT: Duration = Duration::from_secs(600);
 const PROBLEM_TIMEOUT: Duration = Duration::from_secs(10);
 const WINDOW_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+const KEYS_VARIABLE: &str = "SYNOD_BACKUP_KEYS";
+
 #[derive(clap::Args)]
 pub(super) struct Arguments {
     /// Save the group to this file instead, which must end in .synod. This works without spec.backup.
@@ -40,7 +42,7 @@ pub(super) struct Arguments {
     file: Option<PathBuf>,
 
     /// With --file: directory whose file `key` encrypts the backup, or one such file. Required if the group encrypts its backup.
-    #[arg(long, value_name = "PATH", env = "SYNOD_BACKUP_KEYS")]
+    #[arg(long, value_name = "PATH", env = KEYS_VARIABLE)]
     keys: Option<PathBuf>,
 
     /// With --file: write the file without encryption, although the group encrypts its backup.
@@ -70,6 +72,7 @@ struct Created {
 
 impl Arguments {
     pub(super) async fn run(self, target: &Target, printing: Printing) -> Result<(), Failure> {
+        self.check_keys_are_used()?;
         let mut leaders = Leaders::of(target).await?;
         self.check_encryption(&leaders).await?;
         let (time_ms, bytes) = match &self.file {
@@ -82,29 +85,26 @@ impl Arguments {
         printing.printer().result(&created, &text)
     }
 
-    /// Fails if the command would write plain text although the group or the user has a key. Nodes of earlier releases do not
-    /// report theirs.
-    async fn check_encryption(&self, leaders: &Leaders<'_>) -> Result<(), Failure> {
-        let is_reported = async |encrypts: bool| {
-            let statuses = leaders.statuses().await?;
-            Ok::<_, Failure>(statuses.iter().any(|it| it.encrypts_backup == Some(encrypts)))
-        };
-        match (&self.file, &self.keys) {
-            (Some(_), None) if !self.unencrypted && is_reported(true).await? => {
-                let message =
-                    format!("group {} encrypts its backup, but the file would have no key", leaders.name);
-                Err(Failure::usage(message).hint("pass --keys, or --unencrypted"))
-            }
-            (None, Some(_)) if is_reported(false).await? => {
-                let message = format!(
-                    "group {} does not encrypt its backup, and --keys applies only to a file",
-                    leaders.name
-                );
-                Err(Failure::usage(message)
-                    .hint("set spec.backup.encryption, pass --file, or remove --keys and SYNOD_BACKUP_KEYS"))
-            }
-            _ => Ok(()),
+    /// Fails if `--keys` would have no effect. The variable is also for other commands, so it can be set.
+    fn check_keys_are_used(&self) -> Result<(), Failure> {
+        let variable = std::env::var_os(KEYS_VARIABLE).map(PathBuf::from);
+        if self.file.is_none() && self.keys.is_some() && self.keys != variable {
+            return Err(Failure::usage("--keys applies only to a file").hint(
+                "pass --file, or remove --keys: the continuous backup uses the key in spec.backup.encryption",
+            ));
         }
+        Ok(())
+    }
+
+    /// Fails if the file would be plain text although the group has a key. Nodes of earlier releases do not report theirs.
+    async fn check_encryption(&self, leaders: &Leaders<'_>) -> Result<(), Failure> {
+        let is_plain_file = self.file.is_some() && self.keys.is_none() && !self.unencrypted;
+        if is_plain_file && leaders.statuses().await?.iter().any(|it| it.encrypts_backup == Some(true)) {
+            let message =
+                format!("group {} encrypts its backup, but the file would have no key", leaders.name);
+            return Err(Failure::usage(message).hint("pass --keys, or --unencrypted"));
+        }
+        Ok(())
     }
 }
 
