@@ -127,7 +127,11 @@ impl From<synod_client::Error> for Failure {
     fn from(error: synod_client::Error) -> Self {
         let exit = Exit::of(&error);
         // Messages about denied permissions already say what to do.
-        let hint = error.hint().filter(|_| exit != Exit::FORBIDDEN).map(str::to_owned);
+        let hint = error.hint().filter(|_| exit != Exit::FORBIDDEN);
+        // A node does not know why its group is down.
+        let more =
+            if exit == Exit::UNAVAILABLE { "; `synod status` shows the problems of the group" } else { "" };
+        let hint = hint.map(|hint| format!("{hint}{more}"));
         Self { exit, message: field_names::replace(&error.into()), hint }
     }
 }

@@ -173,7 +173,6 @@ async fn bug_restore_with_a_key_rejects_an_unencrypted_backup_unless_it_is_allow
     setup.fails("synod backup verify FROM --keys secrets/key", "--require-encryption=false").await;
     let listed = setup.json("synod backup list FROM --keys secrets/key").await;
     assert!(listed[0]["problem"].as_str().unwrap().contains("is not encrypted"), "{listed}");
-    setup.fails("synod backup create -g shop --keys secrets/key", "does not encrypt its backup").await;
     let from = json!({"source": setup.store, "encryption": {"secretName": "key"}});
     setup.create("forged", json!({"partitions": 1, "replicas": 1, "bootstrap": {"fromBackup": from}})).await;
     setup.wait_for("forged", Some("is not encrypted")).await;
@@ -227,8 +226,10 @@ async fn bug_new_group_waits_for_a_decision_about_the_backup_of_its_predecessor(
 
     setup.create("shop", spec(None)).await;
     setup.wait_for("shop", Some(&format!("has left the backup {id},"))).await;
-    assert_eq!(setup.fails("synod status -g shop", "spec.backup.skipRestore").await, 5);
-    assert_eq!(setup.run("synod map get orders 17 -g shop --timeout 500ms").await.code, 5);
+    for status in ["synod status -g shop", "synod group status shop"] {
+        assert_eq!(setup.fails(status, "spec.backup.skipRestore").await, 5);
+    }
+    assert_eq!(setup.fails("synod map get orders 17 -g shop --timeout 500ms", "`synod status`").await, 5);
     assert_eq!(setup.json("synod backup list FROM").await.as_array().unwrap().len(), 1);
     setup.create("bystander", spec(None)).await;
     setup.wait_for("bystander", None).await;
@@ -250,6 +251,8 @@ async fn bug_file_of_a_group_with_a_key_is_unencrypted_only_on_request() {
     let backup = json!({"destination": setup.store, "encryption": {"secretName": "key"}});
     setup.create("shop", json!({"partitions": 1, "replicas": 1, "backup": backup})).await;
     setup.wait_for("shop", None).await;
+    assert_eq!(setup.fails("synod backup create -g shop --keys other", "applies only to a file").await, 2);
+    setup.ok("SYNOD_BACKUP_KEYS=secrets/key synod backup create -g shop").await;
     let create = "synod backup create -g shop --file shop.synod";
     assert_eq!(setup.fails(create, "--unencrypted").await, 2);
     setup.ok(&format!("test ! -e shop.synod && {create} --keys secrets/key")).await;

@@ -79,6 +79,7 @@ impl Arguments {
                 let target = target.with_group_name(name);
                 let group = Group::from(tokio::join!(target.describe(), super::machines::warn(&target)).0?);
                 group.print_members(&mut printer, &group)?;
+                group.outage().iter().for_each(|line| crate::progress::notice(line));
                 return Ok(if group.ready { Exit::SUCCESS } else { Exit::UNAVAILABLE });
             }
             Verb::Create { manifest } => {
