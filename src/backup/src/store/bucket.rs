@@ -130,13 +130,14 @@ impl Bucket {
         Ok(objects.iter().filter_map(|object| Owner::parse(&object.name)).collect())
     }
 
-    /// The last verification of a backup. If its record is unreadable, that is its problem.
+    /// The last verification of a backup. If its record is damaged, that is its problem. One that these keys cannot read says nothing.
     pub(crate) fn verification(&self, id: &str) -> Result<Verification> {
         let (listed, name) = (self.store.list(&names::verification_dir(id))?, names::verification(id));
         let Some(object) = listed.iter().find(|object| object.name == name) else {
             return Ok(Verification::default());
         };
         match self.first_message(object) {
+            Err(error) if error.code() == ErrorCode::Forbidden => Ok(Verification::default()),
             Err(error) if !error.is_retryable() => {
                 Ok(Verification { problem: Some(error.to_string()), ..Verification::default() })
             }

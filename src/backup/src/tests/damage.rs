@@ -100,13 +100,16 @@ fn swapped_object_is_named() {
 #[test]
 fn wrong_or_missing_key_is_named() {
     let (mut world, _) = backup();
+    assert!(world.verify(None).unwrap().is_recorded);
     fs::write(world.path("keys/key"), "another key, with at least 32 bytes").unwrap();
     for time_ms in [None, Some(world.pass(0))] {
         assert_fails(world.hits_at(time_ms), "wrong key");
     }
     world.settings.location.keys = None;
     assert_fails(world.hits_at(None), "no key was given");
-    assert!(world.repository().list().unwrap()[0].is_encrypted);
+    let listed = world.repository().list().unwrap().remove(0);
+    assert!(listed.is_encrypted);
+    assert_eq!(listed.verification_problem, None, "the verification has not failed");
 }
 
 #[test]
