@@ -250,8 +250,47 @@ async fn export_of_every_emptied_collection_replaces_the_file() {
             synod.line(&format!("{kind} {}", verb.replace("NAME", kind))).await;
         }
         std::fs::write(&file, "old").unwrap();
-        let output = synod.run(&[kind, "export", kind, file.to_str().unwrap()]).await;
+        let mut arguments = vec![kind, "export", kind, file.to_str().unwrap()];
+        // These two cannot be told from a mistyped name.
+        arguments.extend(["list", "queue"].contains(&kind).then_some("--allow-loss"));
+        let output = synod.run(&arguments).await;
         assert_eq!((output.code, std::fs::read(&file).unwrap()), (0, vec![]), "{kind}: {output:?}");
+    }
+}
+
+#[tokio::test]
+async fn export_rejects_a_name_that_import_would_read_as_settings() {
+    let synod = Synod::start(1, 1).await;
+    synod.line("map put m k v").await;
+    let file = synod.dir.path().join("m.env");
+    let output = synod.run(&["map", "export", "m", file.to_str().unwrap()]).await;
+    assert!(output.code == 2 && !file.exists(), "{output:?}");
+    for (verb, name) in [("export", "m"), ("import", "copy")] {
+        synod.ok(&["map", verb, name, file.to_str().unwrap(), "--format", "jsonl"]).await;
+    }
+    assert_eq!(synod.line("map get copy k").await, "v\n");
+}
+
+#[tokio::test]
+async fn import_pauses_a_queue_with_messages_only_on_request() {
+    let synod = Synod::start(1, 1).await;
+    synod.line("queue push live mine").await;
+    let file = br#"[{"primitive_options":{"paused":true}},{"value":"new"}]"#;
+    for (command, is_paused) in [("queue import live", false), ("queue import live --set-options", true)] {
+        let output = synod.run_with_input(&words(command), file).await;
+        assert!(output.code == 0 && output.err.contains("--set-options") != is_paused, "{output:?}");
+        assert_eq!(synod.line("queue export live").await.contains("\"paused\":true"), is_paused);
+    }
+}
+
+#[tokio::test]
+async fn import_counts_the_entries_that_later_ones_replace() {
+    let synod = Synod::start(1, 1).await;
+    let file = b"key,field,value\na,f,1\na,g,2\na,g,3\nb,f,4\n";
+    for (kind, count) in [("map", 2), ("keyspace", 2), ("hash", 1), ("multimap", 0)] {
+        let output = synod.run_with_input(&[kind, "import", kind], file).await;
+        let warning = format!("warning: {count} entries of the file were replaced");
+        assert!(output.code == 0 && output.err.contains(&warning) == (count > 0), "{kind}: {output:?}");
     }
 }
 

@@ -81,6 +81,15 @@ impl Collection {
         matches!(self, Self::List(_) | Self::Queue(_) | Self::Stream(_) | Self::IndexedMap(_))
     }
 
+    /// The number of cells in which an entry equals the one that it replaces. 0 if entries replace none.
+    pub(super) const fn key_cells(&self) -> usize {
+        match self {
+            Self::Map(_) | Self::Keyspace(_) => 1,
+            Self::Hash(_) => 2,
+            _ => 0,
+        }
+    }
+
     /// Returns the lane of an entry. Each lane is written in the order of the file, and lanes are written at the same time.
     pub(super) fn lane(&self, entry: &Entry) -> u64 {
         let hash = || BuildHasherDefault::<DefaultHasher>::default().hash_one(&entry.cells[0]);

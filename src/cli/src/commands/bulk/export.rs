@@ -72,6 +72,16 @@ impl Export {
         };
         accept_losses(&losses_of_stream(&collection, call).await?, self.allow_loss, "export")?;
         let mut destination = Destination::create(self.file.as_deref())?;
+        let has_data = self.file.as_ref().is_some_and(|file| file.metadata().is_ok_and(|it| it.len() > 0));
+        if is_absent && has_data && destination.is_regular_file() && !self.allow_loss {
+            let message = format!(
+                "{} {:?} is empty or does not exist, so the file stays as it is",
+                call.kind, self.name
+            );
+            return Err(
+                Failure::not_found(message).hint("check the name; to empty the file, pass --allow-loss")
+            );
+        }
         let progress = if destination.is_terminal() { ProgressBar::hidden() } else { progress::entries() };
         let export = async {
             // Without the mark, spreadsheets do not read the file as UTF-8.
@@ -108,6 +118,10 @@ impl Export {
 
     fn encoder(&self, columns: Columns) -> Result<Encoder, Failure> {
         let file = self.file.as_deref();
+        if self.format.is_none() && matches!(named(file), Some(Syntax::Env | Syntax::Properties)) {
+            return Err(Failure::usage("cannot export as a .env or .properties file")
+                .hint("end the name with .jsonl or .csv, or pass --format to both export and import"));
+        }
         let has_csv_options = self.delimiter.is_some() || self.verbatim;
         let is_like_csv = has_csv_options || named(file) == Some(Syntax::Csv);
         let format = self.format.unwrap_or(if is_like_csv { Format::Csv } else { Format::Jsonl });

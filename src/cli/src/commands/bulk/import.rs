@@ -4,8 +4,9 @@
 //! the group or a signal, there is one line before which everything was written.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs::File;
+use std::hash::{BuildHasher as _, RandomState};
 use std::io::Read as _;
 use std::path::PathBuf;
 
@@ -58,7 +59,7 @@ pub(in crate::commands) struct Import {
     /// Import although something is lost, for example because a cache evicts entries. A warning names the loss.
     #[arg(long)]
     allow_loss: bool,
-    /// Store the options of the file although the primitive has entries. Their limits then also apply to those.
+    /// Store the options or the pause of the file although the primitive has entries. Their limits then also apply to those.
     #[arg(long)]
     set_options: bool,
 }
@@ -74,6 +75,8 @@ struct Survey {
     settings: Option<Settings>,
     /// The latest time at which a whole key or list expires.
     parent_expires_at: Option<Timestamp>,
+    /// Number of entries whose key comes again later in the file.
+    replaced: u64,
     losses: Vec<String>,
 }
 
@@ -102,25 +105,34 @@ impl Import {
         let (is_detected, from_line) = (layout.format.is_none(), layout.from_line);
         let columns = layout.rename(collection.columns()).map_err(Failure::usage)?;
         let input = files::open(file.as_deref())?;
+        let key_cells = collection.key_cells();
         let mut stop = Stop::new()?;
         let reading = tokio::task::spawn_blocking(move || -> Result<_, Failure> {
             let source =
                 Source::new(read_all(input)?, file.as_deref(), &layout, columns).map_err(Failure::usage)?;
-            Ok((Survey::of(&source, &layout).map_err(Failure::usage)?, source))
+            Ok((Survey::of(&source, &layout, key_cells).map_err(Failure::usage)?, source))
         });
         let (survey, source) = stop.or(async { reading.await.map_err(unreadable)? }).await?;
-        let Survey { settings, parent_expires_at, mut losses } = survey;
+        let Survey { settings, parent_expires_at, replaced, mut losses } = survey;
         let settings = settings.unwrap_or_default();
-        let pauses = settings.paused;
+        let mut pauses = settings.paused;
         let stored = call.stored_options().await?.and_then(|options| options.of_type);
-        let mut options = settings.options(call)?.filter(|options| stored.as_ref() != Some(options));
-        // Like an undo, an import keeps the options of a primitive, and lets no new limit remove its entries.
-        if options.is_some() && stored.is_some() {
-            settings::note_kept(call, "it has its own");
-            options = None;
-        } else if options.is_some() && !set_options && collection.entries().try_next().await?.is_some() {
-            settings::note_kept(call, "it has entries: to store them, pass --set-options");
-            options = None;
+        let in_file = settings.options(call)?;
+        let has_other = stored.is_some() && stored != in_file;
+        let mut options = in_file.filter(|_| stored.is_none() || has_other);
+        // An import keeps the options of a primitive, and neither limits nor pauses the entries that it has.
+        let obstacle = if !pauses && options.is_none() {
+            None
+        } else if has_other {
+            Some("it has its own")
+        } else if !set_options && collection.entries().try_next().await?.is_some() {
+            Some("it has entries: to store them, pass --set-options")
+        } else {
+            None
+        };
+        if let Some(why) = obstacle {
+            settings::note_kept(call, why);
+            (pauses, options) = (false, None);
         }
         let entries =
             || source.entries().flatten().filter(|entry| entry.settings.is_none() && !entry.has_lease);
@@ -146,6 +158,11 @@ impl Import {
         let written = write_all(&collection, entries(), &mut stop, &mut counts).await;
         if is_detected && written.is_ok() && call.printing.is_text() {
             notice(&format!("note: read the file as {}", source.describe()));
+        }
+        if replaced > 0 && written.is_ok() {
+            notice(&format!(
+                "warning: {replaced} entries of the file were replaced by later ones with the same key"
+            ));
         }
         let imported = counts.report();
         let printed =
@@ -185,11 +202,16 @@ fn read_all(input: File) -> Result<Vec<u8>, Failure> {
 
 impl Survey {
     /// Fails at the first invalid entry.
-    fn of(source: &Source, layout: &Layout) -> Result<Self, String> {
+    fn of(source: &Source, layout: &Layout, key_cells: usize) -> Result<Self, String> {
+        // For a count, the hashes of the keys are enough.
+        let (hasher, mut keys) = (RandomState::new(), HashSet::<u64>::new());
         let (mut survey, mut skipped) = (Self::default(), BTreeSet::new());
         let (mut leased, mut has_values) = (Vec::new(), None);
         for entry in source.entries() {
             let entry = entry?;
+            if key_cells > 0 && entry.has_data() && !entry.has_lease {
+                survey.replaced += u64::from(!keys.insert(hasher.hash_one(entry.cells.get(..key_cells))));
+            }
             leased.extend(entry.has_lease.then(|| excerpt(&entry.cells[0])));
             has_values = has_values.max(Some(!entry.cells[1].is_empty()));
             survey.parent_expires_at = survey.parent_expires_at.max(entry.parent_expires_at);
