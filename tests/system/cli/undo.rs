@@ -206,3 +206,26 @@ async fn tokens_of_a_younger_group_outdate_no_holder_but_still_reject_earlier_on
         "{output:?}"
     );
 }
+
+#[tokio::test]
+async fn report_counts_the_items_of_lists_queues_and_streams() {
+    let synod = Synod::start(1, 1).await;
+    let add = |items: &str| {
+        format!(
+            "synod list append list {items}; synod queue push queue {items}; for item in {items}; do synod stream publish stream s $item; done"
+        )
+    };
+    ok(&synod, &format!("{}; synod backup create --file b.synod; {}", add("a b"), add("c"))).await;
+    let output = run(&synod, "synod backup undo --all --from b.synod --dry-run").await;
+    assert!(output.code == 0 && output.err.contains("stays as it is"), "{output:?}");
+    assert!(output.err.contains("a dry run cannot tell"), "{output:?}");
+    for kind in ["list", "queue", "stream"] {
+        let replace = format!("{kind} {kind} --from b.synod --replace");
+        assert_eq!(
+            undo(&synod, &format!("{replace} --dry-run")).await,
+            json!(["replace", null, null, 3]),
+            "{kind}"
+        );
+        assert_eq!(undo(&synod, &replace).await, json!(["replace", 2, 0, 3]), "{kind}");
+    }
+}

@@ -60,8 +60,9 @@ enum Verb {
     ///
     /// This keeps TTLs, options, job records and consumers. It adds the keys and messages that are missing, overwrites
     /// nothing without --replace, and reports what it leaves out. The exit code is 4 if a primitive has no room for the data, or
-    /// if a counter, value, list, stream or sketch has data and stays as it is. An interrupted command can be repeated. It
-    /// requires feature level 6, and the permission to delete the data of all applications.
+    /// if a counter, value, list, stream or sketch has data and stays as it is. With --all, the latter is only a warning, so an
+    /// interrupted command can be repeated. It requires feature level 6, and the permission to delete the data of all
+    /// applications.
     Undo(undo::Arguments),
 }
 

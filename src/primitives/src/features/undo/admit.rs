@@ -49,7 +49,17 @@ pub(super) fn check(view: &View<'_>, create: Option<&Create>, begin: Begin) -> O
     let bytes = begin.state_bytes.saturating_add(begin.object_bytes).saturating_add(begin.message_bytes);
     let added_bytes =
         account::check_growth(view.store, view.environment, create, (bytes, begin.earlier_bytes))?;
-    Ok(UndoResponse { added_bytes, keeps_options: keeps_options(view, create, begin)?, ..response })
+    let keeps_options = keeps_options(view, create, begin)?;
+    Ok(UndoResponse { added_bytes, keeps_options, removed: removed_at_once(view, kind, begin)?, ..response })
+}
+
+/// How many values or messages the commit removes. It empties a type without keys before it replaces the data.
+pub(super) fn removed_at_once(view: &View<'_>, kind: PrimitiveKind, begin: Begin) -> Outcome<u64> {
+    let is_emptied = matches!(kind, PrimitiveKind::List | PrimitiveKind::Queue | PrimitiveKind::Stream);
+    if !(is_emptied && begin.replace && view.environment.has(Feature::HarmlessUndo)) {
+        return Ok(0);
+    }
+    Ok(state_machine(kind).usage(view)?.length.unwrap_or(0))
 }
 
 /// Rejects the records of a client that sends them as they are in the backup.

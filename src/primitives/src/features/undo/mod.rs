@@ -179,6 +179,7 @@ impl Undos<'_> {
         // The primitive can have changed since the undo began.
         staging.response.keeps_options |=
             admit::keeps_options(&self.view(primitive), &staging.create, staging.begin)?;
+        staging.response.removed = admit::removed_at_once(&self.view(primitive), kind, staging.begin)?;
         if let Way::Swap(whole) = way
             && self.is_harmless()
             && !staging.begin.replace

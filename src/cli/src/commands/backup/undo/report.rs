@@ -37,7 +37,7 @@ pub(super) struct Primitive {
     /// The size in the backup.
     pub(super) length: Option<u64>,
     pub(super) bytes: u64,
-    /// Null unless it was committed.
+    /// Null unless it was committed, or a dry run knows the number.
     restored: Option<u64>,
     kept: Option<u64>,
     removed: Option<u64>,
@@ -48,7 +48,7 @@ pub(super) struct Primitive {
 /// What does not return, apart from the keys that are kept. A dry run knows only `expired` and `options`.
 #[derive(Default, Serialize)]
 pub(super) struct LeftOut {
-    pub(super) expired: u64,
+    expired: u64,
     no_room: u64,
     leased: u64,
     pub(super) options: bool,
@@ -89,13 +89,33 @@ impl Primitive {
         Self { application, kind, name, action, length, bytes, restored, kept, removed, left_out, problem }
     }
 
+    /// How many values each count of a partition stands for. It counts a list as a whole.
+    fn unit(&self, kind: PrimitiveKind) -> u64 {
+        if kind == PrimitiveKind::List { self.length.unwrap_or(0) } else { 1 }
+    }
+
+    /// Adds what a dry run knows about a partition.
+    pub(super) fn estimate(&mut self, kind: PrimitiveKind, expired: u64, removed: u64) {
+        self.left_out.expired += expired * self.unit(kind);
+        if removed > 0 {
+            *self.removed.get_or_insert(0) += removed;
+        }
+    }
+
     /// Adds the result of a partition.
-    pub(super) fn count(&mut self, response: UndoResponse) {
-        *self.restored.get_or_insert(0) += response.restored;
+    pub(super) fn count(&mut self, kind: PrimitiveKind, response: UndoResponse) {
+        let unit = self.unit(kind);
+        // A stream returns as a whole, and then loses its expired messages.
+        let restored_unit = if kind == PrimitiveKind::Stream {
+            self.length.unwrap_or(0).saturating_sub(response.expired)
+        } else {
+            unit
+        };
+        *self.restored.get_or_insert(0) += response.restored * restored_unit;
         *self.kept.get_or_insert(0) += response.kept;
         *self.removed.get_or_insert(0) += response.removed;
-        self.left_out.expired += response.expired;
-        self.left_out.no_room += response.no_room;
+        self.left_out.expired += response.expired * unit;
+        self.left_out.no_room += response.no_room * unit;
         self.left_out.leased += response.leased;
         self.left_out.options |= response.keeps_options;
         if response.is_kept {
@@ -137,6 +157,12 @@ impl Report {
             printing.printer().table(self, &self.primitives)?;
         } else {
             printing.printer().table(self, &Vec::from_iter(self.primitives.iter().map(WithLeftOut)))?;
+        }
+        if self.dry_run && self.primitives.iter().any(|primitive| primitive.action == Action::Add) {
+            progress::notice(
+                "a dry run cannot tell whether the data fits the limits of an existing primitive, such as a cache: if it does \
+                 not, the undo leaves out the rest and exits with code 4",
+            );
         }
         let mut problems = Vec::new();
         for Primitive { kind, name, action, length, left_out, problem, .. } in &self.primitives {

@@ -153,7 +153,7 @@ impl Transfer {
         });
         primitive.left_out.options |= response.keeps_options;
         if self.is_dry && !response.is_kept {
-            primitive.left_out.expired += begin.expired;
+            primitive.estimate(copy.kind, begin.expired, response.removed);
         }
         copy.id = response.id;
         self.copies.push(copy);
@@ -234,7 +234,9 @@ impl Transfer {
                         before + response.restored + response.kept + response.expired + response.no_room,
                     );
                 }
-                self.primitives.entry(copy.key()).and_modify(|primitive| primitive.count(response));
+                self.primitives
+                    .entry(copy.key())
+                    .and_modify(|primitive| primitive.count(copy.kind, response));
             }
             Ok::<_, Failure>(())
         };

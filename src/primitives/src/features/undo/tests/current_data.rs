@@ -332,6 +332,22 @@ fn replace_fails_instead_of_dropping_a_consumer_that_the_backup_does_not_allow()
 }
 
 #[test]
+fn replace_counts_the_items_of_a_type_that_it_empties() {
+    for kind in [PrimitiveKind::List, PrimitiveKind::Queue, PrimitiveKind::Stream] {
+        let mut machine = Machine::new();
+        write_typical(&mut machine, kind, 0..3);
+        let backup = Backup::of(&machine, kind).unwrap();
+        write_typical(&mut machine, kind, 3..5);
+        for (replace, removed) in [(false, 0), (true, 5)] {
+            let checked =
+                backup.step(&mut machine, 0, Step::Check(Begin { replace, ..backup.begin })).unwrap();
+            let done = backup.undo(&mut machine, replace).unwrap();
+            assert_eq!((checked.removed, done.removed), (removed, removed), "{kind}");
+        }
+    }
+}
+
+#[test]
 fn undo_of_an_earlier_client_is_only_replayed() {
     let kind = PrimitiveKind::Map;
     let mut machine = Machine::new();
