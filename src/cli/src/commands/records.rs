@@ -162,9 +162,10 @@ mod tests {
     }
 
     #[test]
-    fn version_must_be_greater_than_zero() {
+    fn version_is_a_number_from_zero() {
         assert_eq!(version("17"), Ok(Version(17)));
-        for bad in ["0", "-1", "x", ""] {
+        assert_eq!(version("0"), Ok(Version(0)));
+        for bad in ["-1", "x", ""] {
             assert!(version(bad).is_err(), "{bad}");
         }
     }
