@@ -121,6 +121,8 @@ fn bug_new_base_repairs_a_bad_pack_that_no_verification_has_found() {
         add_messages(&leader, 0..2);
         leader.upload();
         let earlier_ms = world.count(&mut leader, 1);
+        // Without a further entry, the new base would also serve the earlier time.
+        world.count(&mut leader, 1);
         let [pack] = &world.files("packs")[..] else { panic!("{:?}", world.files("packs")) };
         let name = pack.strip_prefix(world.path("store")).unwrap().to_str().unwrap().to_owned();
         let mut bytes = fs::read(pack).unwrap();
