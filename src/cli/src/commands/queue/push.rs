@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use clap::builder::NonEmptyStringValueParser;
 use serde::Serialize;
 use synod_client::Queue;
 use synod_client::queue::{Enqueued, Push};
@@ -33,7 +32,7 @@ pub(in crate::commands) struct Arguments {
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     ttl: Option<Duration>,
     /// ID of the one message, up to 255 bytes. The message is not stored if its ID is in use [default: the queue assigns one].
-    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "ID")]
     id: Option<String>,
     /// Time for which the ID is in use, even after its message has left the queue [default: 2m].
     #[arg(long, value_name = "DURATION", value_parser = input::duration, requires = "id")]

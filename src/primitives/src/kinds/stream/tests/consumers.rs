@@ -89,9 +89,16 @@ impl Stream {
     }
 
     pub(super) fn info_of(&mut self, consumer: &str) -> Consumer {
-        let all: ListConsumersResponse =
-            self.machine.query(self.id, Query::StreamListConsumers(Default::default())).unwrap();
-        all.consumers.into_iter().find(|found| found.name == consumer).unwrap()
+        let mut after = String::new();
+        loop {
+            let request = ListConsumersRequest { after, ..Default::default() };
+            let page: ListConsumersResponse =
+                self.machine.query(self.id, Query::StreamListConsumers(request)).unwrap();
+            after = page.consumers.last().expect("the consumer exists").name.clone();
+            if let Some(found) = page.consumers.into_iter().find(|found| found.name == consumer) {
+                return found;
+            }
+        }
     }
 
     /// The outcomes of waiting requests since the last call, and the messages that failed.
