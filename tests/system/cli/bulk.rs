@@ -228,7 +228,9 @@ async fn full_export_of_a_queue_from_0_1_3_imports() {
     let exported = without_records(&synod.line("queue export jobs").await);
     let options = json!({ "primitive_options": { "paused": true, "queue": { "max_deliveries": 3 } } });
     assert_eq!(exported, [options, json!({ "value": "b" }), json!({})]);
-    assert_eq!(synod.json(&words("queue get jobs b")).await["state"], "delayed");
+    let job = synod.run(&words("queue get jobs b -o json")).await;
+    assert!(job.code == 0 && job.err.contains("is paused"), "{job:?}");
+    assert_eq!(serde_json::from_str::<Value>(&job.out).unwrap()["state"], "delayed");
 }
 
 #[tokio::test]
