@@ -19,7 +19,7 @@ use synod_proto::session::v1::{Request, reply};
 use synod_protocol::Role;
 use synod_replica::internal::Replica;
 use synod_replica::{ClientId, Tag};
-use synod_types::{ErrorCode, Monotonic, PrimitiveId};
+use synod_types::{ErrorCode, Monotonic, PrimitiveId, PrimitiveKind};
 use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) use self::ledger::Ledger;
@@ -94,6 +94,11 @@ impl Accounts {
     ) {
         let Some(subject) = Subject::of(request) else { return };
         let primitive = subject.primitive();
+        let origin = origin.of_request(request.tag);
+        // The etcd gateway polls its keyspace. The requests of its clients have their addresses.
+        if origin.is_this_node() && primitive.has_kind(PrimitiveKind::Keyspace) {
+            return;
+        }
         let Tables { applications, primitives, clients, .. } = &mut self.tables;
         let row = match primitives.get_mut(primitive.get()) {
             Some(row) => Some(row),
@@ -109,11 +114,6 @@ impl Accounts {
                 },
             ),
         };
-        let origin = origin.of_request(request.tag);
-        // The etcd gateway polls its keyspace, also before that exists.
-        if row.is_none() && origin.is_this_node() {
-            return;
-        }
         let application = row.as_ref().map_or(UNKNOWN, |row| row.application);
         let name = || row.as_ref().map(|row| row.name.application.clone()).unwrap_or_default();
         let count = |row: &mut Row| {
