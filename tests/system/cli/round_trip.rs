@@ -99,7 +99,9 @@ async fn fill(group: &Group, kind: PrimitiveKind, name: &str, random: &mut Rando
             PrimitiveKind::Set => with(group.set(name).add(key), ttl, |it, ttl| it.ttl(ttl)).await.map(drop),
             PrimitiveKind::Hash => {
                 let set = with(group.hash(name).set(parent, [(key, value)]), ttl, |it, ttl| it.ttl(ttl));
-                with(set, number.is_multiple_of(2).then_some(HOUR * 20), |it, ttl| it.key_ttl(ttl)).await.map(drop)
+                with(set, number.is_multiple_of(2).then_some(HOUR * 20), |it, ttl| it.key_ttl(ttl))
+                    .await
+                    .map(drop)
             }
             PrimitiveKind::MultiMap => {
                 group.multimap(name).add(&parent, [key]).await.unwrap();
