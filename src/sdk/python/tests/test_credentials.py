@@ -93,6 +93,9 @@ def test_invalid_file_is_named_and_not_quoted(clients: Clients, tmp_path: Path) 
         with pytest.raises(synod.InvalidError, match=f": (line . of )?{name}") as raised:
             synod.connect(credentials=mount(tmp_path, shop | {name: content}))
         assert secret not in raised.value.message
+    encrypted = shop["tls.key"].replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY")
+    with pytest.raises(synod.InvalidError, match="has a passphrase"):
+        synod.connect(credentials=mount(tmp_path, shop | {"tls.key": encrypted}))
 
 
 @pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")

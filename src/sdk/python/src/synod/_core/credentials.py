@@ -101,7 +101,8 @@ class CredentialDirectory:
                 break
         if digest != self._digest:
             # An error reporter can print the local variables of a traceback.
-            del files["tls.key"]
+            if re.search("(BEGIN |4,)ENCRYPTED", files.pop("tls.key")):
+                raise _InvalidFileError("tls.key has a passphrase: remove it with `openssl pkey`")
             self.current, self._digest = self._parse(files), digest
 
     def _read(self, name: str) -> str:
@@ -118,8 +119,6 @@ class CredentialDirectory:
         ca = self._ca or files["ca.crt"]
         context = _certificates("ca.crt", ca)
         _certificates("tls.crt", files["tls.crt"])
-        if "BEGIN ENCRYPTED" in files["tls.key"] or "4,ENCRYPTED" in files["tls.key"]:
-            raise _InvalidFileError("tls.key has a passphrase: remove it with `openssl pkey`")
         try:
             # This takes only paths. Without a password, OpenSSL would ask for one on the terminal.
             context.load_cert_chain(self._path / "tls.crt", self._path / "tls.key", password="")
