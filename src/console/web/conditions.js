@@ -20,7 +20,8 @@ const REMEDIES = {
   Above85Percent: SPACE,
   BackupFound:
     "To bring the data back, set spec.backup.restoreIfExists. To start without it, set spec.backup.skipRestore to the ID in the message.",
-  BackupUnreadable: "Check the destination in spec.backup, its credentials and its key. The group then starts by itself.",
+  BackupUnreadable:
+    "Check the destination in spec.backup, its credentials and its key. The group then starts by itself.",
   CannotWrite: "Fix the cause in the message, such as a missing permission or a quota. The operator retries by itself.",
   CertificateRejected: "Correct the Secret in spec.security.tls.secretName as the message says.",
   Full: `Writes that add data are rejected. ${SPACE}`,
