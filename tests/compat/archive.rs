@@ -15,7 +15,7 @@ pub(crate) fn data_dir() -> PathBuf {
 /// Unpacks an archive into a temporary directory.
 pub(crate) fn unpack(name: &str) -> TempDir {
     let (dir, file) = (tempfile::tempdir().unwrap(), data_dir().join(format!("{name}.tar.xz")));
-    let decoder = xz2::read::XzDecoder::new(File::open(file).unwrap());
+    let decoder = liblzma::read::XzDecoder::new(File::open(file).unwrap());
     tar::Archive::new(decoder).unpack(dir.path()).unwrap();
     dir
 }

@@ -18,7 +18,7 @@ const VERSIONS: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
 fn fixture(name: &str) -> Vec<u8> {
     let file = File::open(format!("{}/fixtures/{name}.xz", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let mut bytes = Vec::new();
-    xz2::read::XzDecoder::new(file).read_to_end(&mut bytes).unwrap();
+    liblzma::read::XzDecoder::new(file).read_to_end(&mut bytes).unwrap();
     bytes
 }
 

@@ -24,7 +24,7 @@ use super::server::{Clients, Etcd, Synod};
 fn fixture(name: &str) -> Vec<u8> {
     let path = format!("{}/../src/etcd-file/fixtures/{name}.xz", env!("CARGO_MANIFEST_DIR"));
     let mut bytes = Vec::new();
-    xz2::read::XzDecoder::new(std::fs::File::open(path).unwrap()).read_to_end(&mut bytes).unwrap();
+    liblzma::read::XzDecoder::new(std::fs::File::open(path).unwrap()).read_to_end(&mut bytes).unwrap();
     bytes
 }
 
