@@ -10,6 +10,7 @@ pub mod kubectl;
 mod manifests;
 mod output;
 mod progress;
+pub mod signals;
 mod stop;
 mod syntax;
 pub mod target;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt as _};
 use rustix::fs::{OFlags, fcntl_getfl};
 use rustix::process::Signal;
-use synod_signals::SignalReceiver;
+use crate::signals::SignalReceiver;
 use tokio::io::{AsyncWriteExt as _, Interest};
 use tokio::net::unix::pipe;
 use tokio::signal::unix::SignalKind;

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use synod_signals::SignalReceiver;
+use synod_cli::signals::SignalReceiver;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::Notify;
 

@@ -11,9 +11,9 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::watch;
 
-use synod_commands::exit::{Exit, Failure};
-use synod_commands::target::{Owner, Target, process_name};
-use synod_signals::SignalReceiver;
+use synod_cli::exit::{Exit, Failure};
+use synod_cli::target::{Owner, Target, process_name};
+use synod_cli::signals::SignalReceiver;
 
 /// Time between attempts to find the group.
 const RETRY: Duration = Duration::from_secs(2);

@@ -4,5 +4,5 @@ use clap::CommandFactory as _;
 
 /// The definition of all commands.
 pub fn program() -> clap::Command {
-    synod_commands::with_shared_rules(crate::Arguments::command())
+    synod_cli::with_shared_rules(crate::Arguments::command())
 }

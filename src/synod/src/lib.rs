@@ -17,10 +17,10 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use clap::{FromArgMatches as _, Parser};
-use synod_commands::{bench, commands, exit, kubectl};
+use synod_cli::{bench, commands, exit, kubectl};
 use synod_node::internal::LogOutput;
 
-static VERSION: LazyLock<String> = LazyLock::new(|| [synod_commands::VERSION, env!("COMMIT_NOTE")].concat());
+static VERSION: LazyLock<String> = LazyLock::new(|| [synod_cli::VERSION, env!("COMMIT_NOTE")].concat());
 
 /// Coordination service for Kubernetes: replicated maps, sets, queues, counters, locks and elections.
 #[derive(Parser)]
@@ -59,7 +59,7 @@ pub fn run() -> ExitCode {
         return kubectl::run();
     }
     let matches =
-        synod_commands::parse(help::with_groups(internal::program()), std::env::args_os().collect());
+        synod_cli::parse(help::with_groups(internal::program()), std::env::args_os().collect());
     let Arguments { logging, command } =
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let (filter, output) = match command {

@@ -11,7 +11,7 @@ use tracing_subscriber::fmt::writer::BoxMakeWriter;
 /// The modules that log and had another path in a release: the earlier path, and the current one.
 const MOVED: [(&str, &str); 22] = [
     ("synod_cli::atomix", "synod::atomix"),
-    ("synod_cli::bench", "synod_commands::bench"),
+    ("synod_cli::bench", "synod_cli::bench"),
     ("synod_cli::dev", "synod_dev"),
     ("synod_cli::logging", "synod::logging"),
     ("synod_cli::node", "synod::node"),

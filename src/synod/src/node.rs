@@ -21,7 +21,7 @@ use tokio::signal::unix::SignalKind;
 
 use self::group_file::Declared;
 use self::verification::Verifier;
-use synod_signals::SignalReceiver;
+use synod_cli::signals::SignalReceiver;
 
 /// The options of a node.
 #[derive(clap::Args)]
@@ -195,7 +195,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "BOOL", env = "SYNOD_BALANCE_LEADERS")]
     balance_leaders: Option<bool>,
     /// Size of a segment of the write-ahead log, in bytes.
-    #[arg(long, value_name = "BYTES", env = "SYNOD_WAL_SEGMENT_BYTES", default_value_t = 64 << 20, value_parser = synod_commands::size::<u64>(0..=u64::MAX))]
+    #[arg(long, value_name = "BYTES", env = "SYNOD_WAL_SEGMENT_BYTES", default_value_t = 64 << 20, value_parser = synod_cli::size::<u64>(0..=u64::MAX))]
     wal_segment_bytes: u64,
 
     /// Replication protocol. Must be the same on all nodes of the group, and must never change.
@@ -221,13 +221,13 @@ pub(crate) struct Arguments {
     election_timeout_ms: Option<u64>,
 
     /// Log size in bytes that triggers a snapshot, 1 MiB to 16 GiB [default: 67108864].
-    #[arg(long, value_name = "BYTES", env = "SYNOD_SNAPSHOT_LOG_BYTES", value_parser = synod_commands::size::<u64>(1 << 20..=1 << 34))]
+    #[arg(long, value_name = "BYTES", env = "SYNOD_SNAPSHOT_LOG_BYTES", value_parser = synod_cli::size::<u64>(1 << 20..=1 << 34))]
     snapshot_log_bytes: Option<u64>,
 
     /// Log size in bytes that stays in memory after a snapshot, at most 1 GiB [default: 4194304]
     ///
     /// Followers that lag by less than this do not need the snapshot.
-    #[arg(long, value_name = "BYTES", env = "SYNOD_LOG_TAIL_BYTES", value_parser = synod_commands::size::<u64>(0..=1 << 30))]
+    #[arg(long, value_name = "BYTES", env = "SYNOD_LOG_TAIL_BYTES", value_parser = synod_cli::size::<u64>(0..=1 << 30))]
     log_tail_bytes: Option<u64>,
 
     #[command(flatten)]

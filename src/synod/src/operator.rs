@@ -9,7 +9,7 @@ use synod_operator::kubernetes::{
 };
 use tokio::signal::unix::SignalKind;
 
-use synod_signals::SignalReceiver;
+use synod_cli::signals::SignalReceiver;
 
 /// The options of the operator.
 #[derive(clap::Args)]

@@ -29,7 +29,7 @@ use super::watchdog::{Processes, Watchdog};
 use crate::exit::{Exit, Failure};
 use crate::input;
 use crate::progress::{notice, notice_in_background};
-use synod_signals::SignalReceiver;
+use crate::signals::SignalReceiver;
 
 /// The signals that are forwarded to the command.
 const FORWARDED: [Signal; 6] =

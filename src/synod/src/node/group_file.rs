@@ -13,7 +13,7 @@ use synod_machines::internal::{GroupFile, is_only_for_clients};
 use synod_machines::read_tls_dir;
 use synod_node::Node;
 use synod_node::internal::Hosting;
-use synod_signals::SignalReceiver;
+use synod_cli::signals::SignalReceiver;
 use synod_types::{PartitionId, shortened};
 
 use super::Arguments;

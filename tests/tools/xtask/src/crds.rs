@@ -59,7 +59,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
 }
 
 fn directory() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crds")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../crds")
 }
 
 /// The expected content of the directory, by file name.

@@ -86,7 +86,7 @@ fn print_line(line: std::fmt::Arguments<'_>) -> anyhow::Result<()> {
 }
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
 fn mutants(names: &[String]) -> anyhow::Result<Vec<Mutant>> {

@@ -45,7 +45,7 @@ fn update(arguments: &Arguments, name: &str, expected: &str) -> anyhow::Result<(
 }
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
 #[cfg(test)]
