@@ -14,7 +14,7 @@ use std::time::Duration;
 use serde_json::Value;
 use synod_harness::eventually;
 use synod_storage::disk::RealDisk;
-use synod_storage::internal::{Journal, JournalSizes};
+use synod_storage::{Journal, JournalSizes};
 use synod_types::FeatureLevel;
 use tokio::time::Instant;
 

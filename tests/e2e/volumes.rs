@@ -1,6 +1,8 @@
 //! A full volume: the status names it, and the member recovers when the volume is expanded.
 
-use std::fs::{self, File};
+use std::fs::{
+    File, {self},
+};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -50,10 +50,6 @@ pub mod restore {
     pub const PROGRESS: &str = "restoring the backup: ";
     /// Is followed by the cause.
     pub const FAILED: &str = "cannot restore the backup: ";
-
-    #[doc(hidden)]
-    #[expect(deprecated)]
-    pub use crate::released::restore::State;
 }
 
 /// Reasons of the conditions.

@@ -6,8 +6,9 @@
 
 use std::fmt;
 
-use crate::AccessType;
-use crate::v1alpha1::{EtcdSpec, PartitionGroupSpec, ProtocolOptions, ProtocolSpec, SecuritySpec};
+use crate::v1alpha1::{
+    AccessType, EtcdSpec, PartitionGroupSpec, ProtocolOptions, ProtocolSpec, SecuritySpec,
+};
 
 /// An option of `synod node`. It displays as an argument of that command.
 #[derive(Clone, Debug, PartialEq, Eq)]

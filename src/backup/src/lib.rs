@@ -49,23 +49,18 @@ mod tests;
 
 pub use location::{Credentials, Location, Settings};
 pub use portable::Export;
+pub use read::branches::without_branch;
 pub use read::catalog::common_windows;
+pub use read::needs::{Needs, needs, record_failure};
 pub use read::progress::{OnProgress, Progress};
-pub use read::{Repository, Summary, Verified, VerifiedPartition};
+pub use read::undo::{Part, Selection, Share, backup_ids, extract};
+pub use read::{
+    Listed, Repository, Summary, Verified, VerifiedPartition, check_new_group, discard, list, plan_if_exists,
+    source_warning, verify,
+};
+pub use synod_primitives::{can_undo, token_record};
 pub use synod_proto::admin::v1::{BackupWindow, RestoreCut, RestorePlan};
 pub use time::format_time;
-pub use write::Uploader;
 pub use write::checkpoint::Checkpoint;
 pub use write::shared::Status;
-
-/// For the other crates of Synod. These items can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::read::branches::without_branch;
-    pub use crate::read::needs::{Needs, needs, record_failure};
-    pub use crate::read::{Listed, check_new_group, discard, list, plan_if_exists, source_warning, verify};
-    pub use crate::write::{follow_volume, status_at};
-    pub use synod_primitives::internal::{can_undo, token_record};
-
-    pub use crate::read::undo::{Part, Selection, Share, backup_ids, extract};
-}
+pub use write::{Uploader, follow_volume, status_at};

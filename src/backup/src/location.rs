@@ -17,7 +17,6 @@ const S3_PARAMETERS: &[&str] =
 
 /// How to authenticate to a cloud. Nothing else is tried.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Credentials {
     /// For a directory or a local file.
     #[default]
@@ -38,7 +37,6 @@ impl FromStr for Credentials {
 
 /// A place for backups, and the means to access it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Location {
     /// `s3://BUCKET/PREFIX?region=NAME`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX?account=NAME`, each with the optional
     /// parameters of a store in a spec, such as `endpoint`; `file:///DIRECTORY`; or a path. If it ends in `.synod`, it is a portable file.
@@ -48,8 +46,7 @@ pub struct Location {
     /// A file with the encryption key, or a directory whose file `key` is the current one, and whose other files are earlier
     /// ones. Without it, new objects are not encrypted.
     pub keys: Option<PathBuf>,
-    /// Internal: whether a reader rejects objects that are not encrypted.
-    #[doc(hidden)]
+    /// Whether a reader rejects objects that are not encrypted.
     pub requires_encryption: bool,
 }
 
@@ -188,7 +185,6 @@ pub(crate) fn without_cloud() -> Error {
 
 /// How a node writes the backups of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Settings {
     /// The destination.
     pub location: Location,
@@ -200,8 +196,7 @@ pub struct Settings {
     pub retention: Duration,
     /// Time between two uploads of new entries. Defaults to 2 seconds.
     pub upload_interval: Duration,
-    /// Internal: the directory of the replica, for the queue during an outage, and for the note that a backup has begun.
-    #[doc(hidden)]
+    /// The directory of the replica, for the queue during an outage, and for the note that a backup has begun.
     pub replica_dir: Option<PathBuf>,
 }
 

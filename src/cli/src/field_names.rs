@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use synod_types::Error;
-use synod_types::internal::OutOfRange;
+use synod_types::{Error, OutOfRange};
 
 use crate::output;
 

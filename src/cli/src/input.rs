@@ -1,6 +1,8 @@
 //! Parsing of arguments and standard input: values, durations and sizes.
 
-use std::io::{self, Read};
+use std::io::{
+    Read, {self},
+};
 use std::ops::RangeInclusive;
 use std::os::unix::ffi::OsStringExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -54,7 +56,7 @@ pub fn size<T: TryFrom<u64>>(range: RangeInclusive<u64>) -> impl Fn(&str) -> Res
 }
 
 fn bytes_of(text: &str) -> Result<u64, String> {
-    let quantity = synod_api::internal::Quantity::of(text.trim().trim_start_matches('+'));
+    let quantity = synod_api::Quantity::of(text.trim().trim_start_matches('+'));
     if quantity.unit == "m" {
         return Err("in Kubernetes, \"m\" means a thousandth: use \"M\" or \"Mi\"".to_owned());
     }
@@ -72,8 +74,7 @@ pub(crate) fn kind(text: &str) -> Result<PrimitiveKind, synod_types::Error> {
 
 /// Reads a text file, without its byte order mark.
 pub(crate) fn text_of_file(path: &str) -> Result<String, String> {
-    synod_machines::internal::read_text(path.as_ref())
-        .map_err(|error| format!("cannot read the file: {error}"))
+    synod_machines::read_text(path.as_ref()).map_err(|error| format!("cannot read the file: {error}"))
 }
 
 /// Returns the parser of an argument with data: its bytes, or standard input for `-`.

@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use synod_api::v1alpha1::manifest::{self, Severity};
+use synod_api::v1alpha1::manifest::{
+    Severity, {self},
+};
 
 use crate::exit::{Exit, Failure};
 use crate::progress::notice;

@@ -8,10 +8,10 @@ use std::os::fd::AsFd as _;
 use std::pin::pin;
 use std::time::Duration;
 
+use crate::signals::SignalReceiver;
 use futures::{Stream, StreamExt as _};
 use rustix::fs::{OFlags, fcntl_getfl};
 use rustix::process::Signal;
-use crate::signals::SignalReceiver;
 use tokio::io::{AsyncWriteExt as _, Interest};
 use tokio::net::unix::pipe;
 use tokio::signal::unix::SignalKind;

@@ -3,8 +3,7 @@
 use std::fmt;
 
 use synod_proto::types::v1::Error as WireError;
-use synod_types::ErrorCode;
-use synod_types::internal::Reason;
+use synod_types::{ErrorCode, Reason};
 use tonic::Status;
 
 /// Result with [`Error`] as the default error type.

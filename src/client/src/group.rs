@@ -10,7 +10,6 @@ use futures::stream::BoxStream;
 use synod_types::{Application, ErrorCode, Monotonic, PartitionId, PrimitiveId};
 use tokio::sync::watch;
 
-use crate::clock;
 use crate::connection::backoff::Backoff;
 use crate::connection::grants::Grants;
 use crate::connection::lanes::{Lane, Partitions};
@@ -21,10 +20,10 @@ use crate::error::{Error, Result};
 use crate::handle::propagation::{Propagation, Propagator};
 use crate::handle::spans::TraceIdOf;
 use crate::health::Health;
-use crate::lock;
 use crate::ownership::latest_owners::LatestOwners;
 use crate::partition::pipeline::Settings;
 use crate::partition::{LastLeader, LinkContext, Partition, StreamIdentity};
+use crate::{clock, lock};
 
 /// First and maximum delay between requests to a controller that does not respond.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));

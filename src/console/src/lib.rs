@@ -19,16 +19,13 @@
 mod files;
 mod groups;
 mod host;
-#[doc(hidden)]
-pub mod internal;
 mod load;
 mod metrics;
 mod parameters;
 mod primitives;
 mod reads;
-#[deprecated(note = "kept for existing programs, and lacks the settings of later releases")]
-mod released;
 mod server;
+mod source;
 mod viewer;
 
 #[cfg(test)]
@@ -44,17 +41,15 @@ use synod_proto::controller::v1::controller_client::ControllerClient;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 
-#[expect(deprecated)]
-pub use released::Source;
+pub use source::{Source, new_console};
 
 /// The standard port of the console.
 pub const PORT: u16 = 5_676;
 
 /// The console for the groups of a directory.
-#[non_exhaustive]
 pub struct Console {
     access: Access,
-    source: Arc<dyn internal::Source>,
+    source: Arc<dyn Source>,
     /// The controller service, in this process.
     controller: ControllerClient<Routes>,
     list_primitives: primitives::Lister,

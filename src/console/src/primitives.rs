@@ -33,7 +33,7 @@ const NUMBERS: [Number; 5] = [
 /// Some parts of primitives, and whether they are all.
 type Found = (Vec<Description>, bool);
 
-/// Calls `synod_controller::internal::first_parts`.
+/// Calls `synod_controller::service::first_parts`.
 pub(crate) type Lister =
     Box<dyn Fn(GroupKey, String, usize) -> BoxFuture<'static, Result<Found, Error>> + Send + Sync>;
 

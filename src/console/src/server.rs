@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use hyper::header::{self, HeaderMap, HeaderValue};
+use hyper::header::{
+    HeaderMap, HeaderValue, {self},
+};
 use hyper::http::request::Parts;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;

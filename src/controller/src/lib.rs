@@ -13,16 +13,15 @@
 //!
 //! Out of scope: how nodes are started.
 
+pub mod backup;
+pub mod certificates;
 pub mod channel;
-#[doc(hidden)]
-pub mod internal;
+pub mod decide;
+pub mod membership;
 pub mod message;
-#[deprecated(note = "kept for existing programs, and lacks the settings of later releases")]
-mod released;
+pub mod revocations;
 pub mod service;
-
-#[expect(deprecated)]
-pub use released::{backup, membership};
+pub mod sets;
 
 #[cfg(test)]
 mod tests;

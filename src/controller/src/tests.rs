@@ -1,7 +1,6 @@
 //! Tests of membership planning and the controller service with real nodes, sockets and disks.
 
 mod damage;
-mod released;
 mod repair;
 
 use std::collections::BTreeMap;
@@ -22,12 +21,11 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_stream::wrappers::TcpListenerStream;
 
-use crate::internal::membership::{
+use crate::membership::{
     AdminChannel, BootstrapConfiguration, Node, Nodes, Observation, Replica, Step, can_decommission,
     carry_out, plan_up_to,
 };
-use crate::internal::{Directory, GroupView, PartitionView};
-use crate::service::{Access, Catalog, ControllerService, Groups};
+use crate::service::{Access, Catalog, ControllerService, Directory, GroupView, Groups, PartitionView};
 
 const PARTITIONS: u32 = 2;
 

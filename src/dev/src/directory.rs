@@ -4,22 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use synod_api::VolumePolicy;
-use synod_api::v1alpha1::PartitionGroup;
-use synod_controller::internal::Directory;
-use synod_controller::service::{GroupKey, Groups};
+use synod_api::v1alpha1::{PartitionGroup, VolumePolicy};
+use synod_controller::service::{Directory, GroupKey, Groups};
 use synod_types::{Error, ErrorCode};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 
-use super::console;
 use super::deleted::{save_state, set_aside};
 use super::group::{Group, Shared};
 use super::manifests::unsupported;
 use super::merge::accept;
 use super::node::{Order, forward};
-use super::ports;
 use super::state::{GroupState, Origin, key_of};
+use super::{console, ports};
 
 /// The groups that this supervisor runs.
 #[derive(Debug)]

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use synod_api::v1alpha1::{PartitionGroupSpec, SetsStatus};
-use synod_api::{ProtocolType, VolumePolicy};
-use synod_controller::internal::backup::Restores;
-use synod_controller::internal::decide::limits::volume;
-use synod_controller::internal::decide::stalls::Stalls;
-use synod_controller::internal::decide::usage::Usage;
-use synod_controller::internal::decide::{bootstrap, limits};
-use synod_controller::internal::membership::{
+use synod_api::v1alpha1::{PartitionGroupSpec, ProtocolType, SetsStatus, VolumePolicy};
+use synod_controller::backup::Restores;
+use synod_controller::decide::limits::volume;
+use synod_controller::decide::stalls::Stalls;
+use synod_controller::decide::usage::Usage;
+use synod_controller::decide::{bootstrap, limits};
+use synod_controller::membership::{
     Action, AdminChannel, BootstrapConfiguration, Node as SeenNode, Nodes, Observation, Replica, Step,
     can_decommission, carry_out, is_rejection, plan_up_to, register, with_limits,
 };
-use synod_controller::internal::sets::{self, Layout, Placement, SetNode};
-use synod_controller::internal::{GroupView, PartitionView};
-use synod_controller::service::Catalog;
+use synod_controller::service::{Catalog, GroupView, PartitionView};
+use synod_controller::sets::{
+    Layout, Placement, SetNode, {self},
+};
 use synod_node::SystemClock;
 use synod_proto::controller::v1 as wire;
 use synod_types::{Clock as _, Error, PartitionId, slot_count};
@@ -453,7 +453,7 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
-    use synod_controller::internal::membership::{Member, Role, Running};
+    use synod_controller::membership::{Member, Role, Running};
     use synod_types::{FeatureLevel, LogIndex, MemberId};
 
     use super::*;

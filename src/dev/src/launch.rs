@@ -7,10 +7,12 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
-use synod_api::internal::{Host, node_options};
+use synod_api::{Host, node_options};
 use tokio::process::{Child, ChildStdin};
 
-use super::log::{self, LogCopier};
+use super::log::{
+    LogCopier, {self},
+};
 use super::settings::Settings;
 use super::state::{GroupState, NodeState};
 use super::{backup, etcd};

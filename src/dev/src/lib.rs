@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The membership logic is the same as on Kubernetes: the supervisor reads the status of the nodes,
-//! `synod_controller::internal::membership` plans the next steps, and the supervisor executes them.
+//! `synod_controller::membership` plans the next steps, and the supervisor executes them.
 //!
 //! Invariants:
 //! - Decisions that must not change (bootstrap configurations, ports) are on disk before they take effect.

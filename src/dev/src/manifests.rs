@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use synod_api::v1alpha1::PartitionGroup;
-use synod_api::v1alpha1::manifest::{self, Manifest, Object, Severity};
-use synod_api::{Location, Primitive, Problem, TlsType};
+use synod_api::v1alpha1::manifest::{
+    Manifest, Object, Severity, {self},
+};
+use synod_api::v1alpha1::{PartitionGroup, TlsType};
+use synod_api::{Location, Primitive, Problem};
 use synod_controller::service::GroupKey;
 use synod_types::DEFAULT_NAMESPACE;
 
@@ -112,7 +114,7 @@ pub(crate) fn unsupported(group: &PartitionGroup) -> Option<Problem> {
                        file is applied to Kubernetes";
         Problem::new("spec.security.tls.type", message)
     });
-    of_tls.or_else(|| synod_controller::internal::backup::check(&group.spec))
+    of_tls.or_else(|| synod_controller::backup::check(&group.spec))
 }
 
 /// Returns the group of a primitive.

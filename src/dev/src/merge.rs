@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use synod_api::v1alpha1::PartitionGroup;
 use synod_api::{Location, Problem};
-use synod_controller::internal::decide::bootstrap;
+use synod_controller::decide::bootstrap;
 use synod_controller::service::GroupKey;
 use synod_node::SystemClock;
 use synod_types::Clock as _;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use synod_controller::internal::membership::AdminChannel;
+use synod_controller::membership::AdminChannel;
 use synod_proto::admin::v1::{Phase, StatusResponse};
 use tokio::process::Child;
 use tokio::sync::{Notify, watch};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_controller::internal::membership::{Action, Observation, Step};
+use synod_controller::membership::{Action, Observation, Step};
 use synod_proto::controller::v1::Group;
 use synod_types::{Error, PartitionId, REDUCE_STATE, StatePressure};
 use tokio::time::Instant;

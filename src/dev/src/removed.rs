@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use synod_controller::internal::membership::{Observation, Replica};
+use synod_controller::membership::{Observation, Replica};
 use synod_node::SystemClock;
 use synod_types::Clock as _;
 
@@ -37,7 +37,7 @@ pub(crate) async fn dispose(dir: &Path, deletes: bool) -> anyhow::Result<Option<
 
 #[cfg(test)]
 mod tests {
-    use synod_controller::internal::membership::{Node, Role, Running};
+    use synod_controller::membership::{Node, Role, Running};
     use synod_types::{LogIndex, Term};
 
     use super::*;

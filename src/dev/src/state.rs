@@ -13,16 +13,17 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, anyhow, bail};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
-use synod_api::Configuration;
-use synod_api::v1alpha1::PartitionGroup;
-use synod_controller::internal::backup::Restore;
-use synod_controller::internal::membership::BootstrapConfiguration;
-use synod_controller::internal::sets::Sets;
+use synod_api::v1alpha1::{Configuration, PartitionGroup};
+use synod_controller::backup::Restore;
+use synod_controller::membership::BootstrapConfiguration;
 use synod_controller::service::GroupKey;
+use synod_controller::sets::Sets;
 use synod_storage::disk::{RealDisk, replace_file};
 use synod_types::DEFAULT_NAMESPACE;
 
-use super::ports::{self, NodePorts, Scheme};
+use super::ports::{
+    NodePorts, Scheme, {self},
+};
 
 /// Name of the state file. It contains a dot, so it is not a valid name of a namespace.
 const FILE: &str = "state.yaml";
@@ -305,7 +306,7 @@ fn write(dir: &Path, state: &State) -> anyhow::Result<()> {
 mod tests {
     use std::net::Ipv4Addr;
 
-    use synod_controller::internal::membership::NewMember;
+    use synod_controller::membership::NewMember;
     use synod_types::{Limits, MemberId};
 
     use super::*;

@@ -10,17 +10,15 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use futures::future::join_all;
 use synod_api::Primitive;
-use synod_controller::internal::Directory as _;
 use synod_controller::service::{
-    Access, Atomix2019Controller, Catalog, ControllerService, GroupKey, Groups, PrimitiveKey,
+    Access, Atomix2019Controller, Catalog, ControllerService, Directory as _, GroupKey, Groups, PrimitiveKey,
     create_primitive, options_of,
 };
 use synod_node::SystemClock;
 use synod_proto::DESCRIPTORS;
 use synod_proto::controller::v1::{Group, Partition, controller_server};
 use synod_storage::disk::make_private;
-use synod_types::Clock as _;
-use synod_types::internal::EtcdPermission;
+use synod_types::{Clock as _, EtcdPermission};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -28,14 +26,18 @@ use tokio::time::timeout;
 use super::deleted::{restore, set_aside};
 use super::directory::{LocalDirectory, check_ports};
 use super::group::Shared;
-use super::lock::{self, Lock};
+use super::lock::{
+    Lock, {self},
+};
 use super::manifests::{Manifests, group_of};
 use super::merge::{Merged, merge};
 use super::node::Order;
 use super::settings::Settings;
 use super::state::{GroupState, State, StateFile};
 use super::stop::Stop;
-use super::web_console::{self, Observed};
+use super::web_console::{
+    Observed, {self},
+};
 use super::{StartError, console, ports};
 
 /// Time to wait before the creation of a primitive is retried.

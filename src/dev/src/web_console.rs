@@ -7,14 +7,18 @@ use std::sync::Arc;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
-use synod_api::conditions::{self, reasons};
-use synod_api::v1alpha1::{PartitionGroup, PartitionGroupStatus, PartitionStatus, RestoreStatus, SetsStatus};
-use synod_api::{BackupStatus, PartitionPhase, RestoredFrom};
-use synod_console::internal::{Source, new_console};
-use synod_controller::internal::decide::usage::Usage;
-use synod_controller::internal::membership::{Observation, Replica, Step, has_quorum};
-use synod_controller::internal::{PartitionView, backup, decide};
-use synod_controller::service::{Access, GroupKey};
+use synod_api::conditions::{
+    reasons, {self},
+};
+use synod_api::v1alpha1::{
+    BackupStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase, PartitionStatus, RestoreStatus,
+    RestoredFrom, SetsStatus,
+};
+use synod_console::{Source, new_console};
+use synod_controller::decide::usage::Usage;
+use synod_controller::membership::{Observation, Replica, Step, has_quorum};
+use synod_controller::service::{Access, GroupKey, PartitionView};
+use synod_controller::{backup, decide};
 use synod_proto::admin::v1::StatusResponse;
 use synod_proto::controller::v1 as wire;
 use tokio::net::TcpListener;

@@ -1,7 +1,9 @@
 //! Writes a snapshot from the items of a keyspace at one revision. All earlier revisions count as compacted.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{
+    Write, {self},
+};
 
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
@@ -9,7 +11,9 @@ use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1::record::Item;
 
 use crate::bolt::{Layout, Writer};
-use crate::schema::{self, BUCKETS, CHECKSUM_BYTES, Lease, Revision};
+use crate::schema::{
+    BUCKETS, CHECKSUM_BYTES, Lease, Revision, {self},
+};
 use crate::sorter::Sorter;
 
 /// Collects the items of a snapshot, in any order.

@@ -4,7 +4,6 @@ use std::io;
 
 /// Why a file cannot be read.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The operating system has reported an error.
     #[error(transparent)]

@@ -9,13 +9,19 @@ use prost::Message;
 use sha2::{Digest as _, Sha256};
 use synod_proto::etcd::authpb::{Role, User, UserAddOptions};
 use synod_proto::etcd::mvccpb::KeyValue;
-use synod_proto::keyspace::v1::record::{self, Item};
+use synod_proto::keyspace::v1::record::{
+    Item, {self},
+};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::bolt::{Database, Entries};
 use crate::error::{Error, damaged};
-use crate::schema::{self, CHECKSUM_BYTES, Lease, Revision};
-use crate::summary::{self, Summary};
+use crate::schema::{
+    CHECKSUM_BYTES, Lease, Revision, {self},
+};
+use crate::summary::{
+    Summary, {self},
+};
 
 /// The latest version of etcd whose files are known.
 const LATEST: (u32, u32) = (3, 7);
@@ -29,7 +35,6 @@ const CHANGES_MAX: u64 = 100_000;
 
 /// Whether a file must end with its checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Checksum {
     /// It must, as after `etcdctl snapshot save`.
     Required,
@@ -39,7 +44,6 @@ pub enum Checksum {
 
 /// A snapshot file.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Snapshot {
     database: Database,
     /// The current revision.

@@ -6,7 +6,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The current keys, the leases, the users and the roles of a keyspace, in any order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Summary {
     /// The keys with their values, revisions, version numbers and leases.
     pub keys: Part,
@@ -20,7 +19,6 @@ pub struct Summary {
 
 /// The items of one kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Part {
     /// Their number.
     pub count: u64,

@@ -12,14 +12,14 @@
 //! Invariants:
 //! - A grant is valid only for the group in its certificate, which must have the URI of [`signer_uri`]. Certificates of
 //!   administrators and replicas do not have it, so they cannot sign grants.
-//! - A grant expires. Until then, only a [revocation](internal::revocations) ends it.
+//! - A grant expires. Until then, only a [revocation](revocations) ends it.
 //!
 //! The crate also reads [the files](tls_files) with the trusted CAs and their revocation lists.
 //!
 //! Out of scope: who gets which permissions, and where they apply.
 
-#[doc(hidden)]
-pub mod internal;
+mod client;
+pub mod revocations;
 mod revoked_certificates;
 mod sign;
 pub mod tls_files;
@@ -28,6 +28,7 @@ mod verify;
 #[cfg(test)]
 mod tests;
 
+pub use client::ClientIdentity;
 pub use revoked_certificates::RevokedCertificates;
 pub use sign::{SignError, Signer};
 pub use tls_files::{TlsError, check_tls_dir};

@@ -19,7 +19,6 @@ const CLIENT_PORTS: RangeInclusive<u16> = CLIENT - ETCD + 1..=u16::MAX - (METRIC
 
 /// `HOST` or `HOST:PORT`. Displayed as the address for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Address {
     host: String,
     port: u16,

@@ -2,9 +2,13 @@
 
 use std::time::Duration;
 
-use synod_controller::internal::backup::Restore;
-use synod_controller::internal::backup::variables::{self, Paths};
-use synod_controller::internal::decide::predecessor::{self, Choice};
+use synod_controller::backup::Restore;
+use synod_controller::backup::variables::{
+    Paths, {self},
+};
+use synod_controller::decide::predecessor::{
+    Choice, {self},
+};
 use synod_proto::admin::v1::{PlanRestoreRequest, RestorePlan};
 use synod_types::{Error, ErrorCode};
 
@@ -32,7 +36,7 @@ impl GroupFile {
         let all = variables::of_node(&self.spec, id, self);
         let option = |name: &str| name.trim_start_matches("SYNOD_").to_lowercase().replace('_', "-");
         // No controller starts verifications, so the nodes do.
-        let interval = self.spec.backup.as_ref().and_then(synod_api::BackupSpec::verify_interval);
+        let interval = self.spec.backup.as_ref().and_then(synod_api::v1alpha1::BackupSpec::verify_interval);
         let verification = interval.map(|it| format!("--backup-verify-interval-seconds={}", it.as_secs()));
         all.iter().map(|(name, value)| format!("--{}={value}", option(name))).chain(verification).collect()
     }

@@ -1,6 +1,6 @@
 //! Changes of an existing group: its nodes, limits and feature level.
 
-use synod_controller::internal::membership::{Node, Observation, Replica, Step};
+use synod_controller::membership::{Node, Observation, Replica, Step};
 use synod_types::{Error, ErrorCode, FeatureLevel, shortened};
 
 use crate::file::GroupFile;

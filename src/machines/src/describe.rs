@@ -1,9 +1,10 @@
 //! The status of a group, in the format of the controller service.
 
-use synod_controller::internal::decide::status::append;
-use synod_controller::internal::membership::{Observation, Replica, Step};
-use synod_controller::internal::{GroupView, PartitionView, sets};
+use synod_controller::decide::status::append;
+use synod_controller::membership::{Observation, Replica, Step};
 use synod_controller::message::summarize;
+use synod_controller::service::{GroupView, PartitionView};
+use synod_controller::sets;
 use synod_proto::controller::v1::{Group, Member};
 use synod_types::{Error, FeatureLevel, slot_count};
 use time::OffsetDateTime;

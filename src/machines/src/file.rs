@@ -5,10 +5,8 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use serde_yaml::{Mapping, Value};
-use synod_api::internal::syntax_problem;
-use synod_api::v1alpha1::manifest;
-use synod_api::v1alpha1::{PartitionGroupSpec, SET_PARTITIONS_MAX};
-use synod_api::{API_VERSION, Problem, REPLICAS_MAX};
+use synod_api::v1alpha1::{PartitionGroupSpec, REPLICAS_MAX, SET_PARTITIONS_MAX, manifest};
+use synod_api::{API_VERSION, Problem, syntax_problem};
 use synod_types::{DEFAULT_NAMESPACE, Error, check_label, shortened};
 
 use crate::address::Address;
@@ -85,7 +83,6 @@ const NO_LOG: &str = "Log needs the operator or `synod dev`, because a failover 
 
 /// A valid file of a group.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct GroupFile {
     /// The directory of the file.
     pub dir: PathBuf,
@@ -344,10 +341,9 @@ fn spec(fields: &Mapping, name: &str, replicas: usize, sets: usize) -> Result<Pa
         error.problems().first().map_or_else(|| Problem::new("", error.to_string()), in_file)
     })?;
     match read.pop().map(|manifest| manifest.object.into_group()) {
-        Some(Ok(group)) => synod_controller::internal::backup::check(&group.spec)
-            .as_ref()
-            .map(in_file)
-            .map_or(Ok(group.spec), Err),
+        Some(Ok(group)) => {
+            synod_controller::backup::check(&group.spec).as_ref().map(in_file).map_or(Ok(group.spec), Err)
+        }
         _ => Err(Problem::new("", "the file describes no group")),
     }
 }

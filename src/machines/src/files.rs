@@ -1,11 +1,15 @@
 //! Access to the file of a group, and to the files that commands keep next to it.
 
-use std::fs::{self, DirBuilder};
-use std::io::{self, Read as _, Write as _};
+use std::fs::{
+    DirBuilder, {self},
+};
+use std::io::{
+    Read as _, Write as _, {self},
+};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
-use synod_api::internal::decode_text;
+use synod_api::decode_text;
 use synod_api::v1alpha1::manifest::FILE_BYTES_MAX;
 use synod_types::{Error, ErrorCode};
 

@@ -6,10 +6,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use synod_controller::internal::decide::{bootstrap, limits};
-use synod_controller::internal::membership::{
-    Action, NewMember, Node, Observation, Replica, Running, Step, plan,
-};
+use synod_controller::decide::{bootstrap, limits};
+use synod_controller::membership::{Action, NewMember, Node, Observation, Replica, Running, Step, plan};
 use synod_types::{Error, ErrorCode, LogIndex};
 
 use crate::file::GroupFile;
@@ -132,7 +130,7 @@ fn step(survey: &Survey, observation: &Observation, file: &GroupFile) -> Result<
 mod tests {
     use std::path::PathBuf;
 
-    use synod_controller::internal::membership::Member;
+    use synod_controller::membership::Member;
     use synod_types::MemberId;
 
     use super::*;

@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use synod_api::v1alpha1::manifest::Severity;
-use synod_controller::internal::ClientIdentity;
+use synod_grants::ClientIdentity;
 use synod_grants::tls_files::TlsFiles;
 use synod_types::DEFAULT_APPLICATION;
 

@@ -24,11 +24,7 @@ mod file;
 mod files;
 mod init;
 mod installation;
-#[doc(hidden)]
-pub mod internal;
 mod recover;
-#[deprecated(note = "kept for existing programs, and lacks the settings of later releases")]
-mod released;
 mod restore;
 mod revocations;
 mod settings;
@@ -37,12 +33,13 @@ mod survey;
 mod zones;
 
 pub use address::Address;
-pub use certificates::Issuing;
-#[expect(deprecated)]
-pub use released::{GroupFile, Machines};
+pub use certificates::{Issuing, is_only_for_clients};
+pub use file::GroupFile;
+pub use files::read_text;
 pub use steps::Pace;
-pub use survey::read_tls_dir;
+pub use survey::{Machines, read_tls_dir};
 pub use synod_controller::channel::NodeTls;
+pub use synod_controller::decide::verification::is_due_by_report;
 
 fn invalid(message: impl Into<String>) -> synod_types::Error {
     synod_types::Error::new(synod_types::ErrorCode::Invalid, message)

@@ -1,7 +1,7 @@
 //! Recovery of a group that has permanently lost its majority.
 
-use synod_controller::internal::backup::format_time;
-use synod_controller::internal::membership::{
+use synod_controller::backup::format_time;
+use synod_controller::membership::{
     Action, Node, Observation, Replica, Step, most_up_to_date, plan_recovery,
 };
 use synod_types::{Error, FeatureLevel};

@@ -6,12 +6,10 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use synod_api::FromBackupSpec;
-use synod_controller::internal::backup::{Progress, Restore, Restores};
-use synod_controller::internal::decide::{bootstrap, limits};
-use synod_controller::internal::membership::{
-    BootstrapConfiguration, Node, Observation, Replica, Step, plan,
-};
+use synod_api::v1alpha1::FromBackupSpec;
+use synod_controller::backup::{Progress, Restore, Restores};
+use synod_controller::decide::{bootstrap, limits};
+use synod_controller::membership::{BootstrapConfiguration, Node, Observation, Replica, Step, plan};
 use synod_types::{Error, ErrorCode, PartitionId};
 use tokio::time::{Instant, sleep};
 
@@ -89,14 +87,14 @@ impl Machines {
                 "partitions: the backup has {stored}: set this number or a multiple, and restart the nodes"
             )));
         }
-        synod_controller::internal::backup::check_new_group(&planned, &self.group, spec.partitions)
+        synod_controller::backup::check_new_group(&planned, &self.group, spec.partitions)
             .map_err(|it| it.context("group"))?;
         if file.backup_id.as_ref() == Some(&planned.backup_id) {
             return Err(invalid(
                 "backup.id: the restored backup has the same ID: use a new one, and restart the nodes",
             ));
         }
-        let warning = synod_controller::internal::backup::source_warning(&planned, now_ms());
+        let warning = synod_controller::backup::source_warning(&planned, now_ms());
         if let Some(warning) = warning.filter(|_| from.time_ms() == Ok(None)) {
             (pace.report)(&format!("warning: {warning}"));
         }

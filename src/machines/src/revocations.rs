@@ -2,9 +2,7 @@
 
 use futures::future::join_all;
 use synod_api::Problem;
-use synod_controller::internal::revocations::{
-    Wanted, check, declared, entries, have_same_entries, key, send,
-};
+use synod_controller::revocations::{Wanted, check, declared, entries, have_same_entries, key, send};
 use synod_proto::access::v1::{CallerKind, Revocation, RevocationList};
 use synod_types::{Error, shortened};
 

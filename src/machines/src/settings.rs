@@ -10,8 +10,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use sha2::{Digest as _, Sha256};
-use synod_api::AccessType;
-use synod_api::internal::{Host, node_options};
+use synod_api::v1alpha1::AccessType;
+use synod_api::{Host, node_options};
 use synod_proto::admin::v1::OptionDigest;
 
 use crate::address::Address;

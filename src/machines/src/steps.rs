@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use synod_api::v1alpha1::PartitionGroupSpec;
-use synod_controller::internal::decide::limits;
-use synod_controller::internal::decide::limits::volume;
-use synod_controller::internal::decide::usage::Usage;
-use synod_controller::internal::membership::{
+use synod_controller::decide::limits;
+use synod_controller::decide::limits::volume;
+use synod_controller::decide::usage::Usage;
+use synod_controller::membership::{
     BootstrapConfiguration, Observation, Step, carry_out, is_rejection, plan_up_to, with_limits,
 };
-use synod_controller::internal::sets::Obstacle;
+use synod_controller::sets::Obstacle;
 use synod_proto::types::v1::Limits as WireLimits;
 use synod_types::{Error, ErrorCode, FeatureLevel, Limits, PartitionId};
 use tokio::time::{Instant, sleep};
@@ -23,7 +23,6 @@ pub(crate) const INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time limits of a command, and where it reports its steps.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Pace {
     /// How long to wait for a node to respond, or for a leader.
     patience: Duration,

@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use synod_controller::channel::{ClientCertificate, NodeTls};
-use synod_controller::internal::decide::usage::Usage;
-use synod_controller::internal::membership::{
-    AdminChannel, Location, Member, Node, Nodes, Observation, Replica,
-};
-use synod_controller::internal::sets::{Layout, SetNode, Sets};
+use synod_controller::decide::usage::Usage;
+use synod_controller::membership::{AdminChannel, Location, Member, Node, Nodes, Observation, Replica};
+use synod_controller::sets::{Layout, SetNode, Sets};
 use synod_proto::access::v1::{Revocation, RevocationList};
 use synod_proto::admin::v1::StatusResponse;
 use synod_types::{Error, ErrorCode, MemberId, PartitionId};
@@ -45,7 +43,6 @@ pub fn read_tls_dir(dir: &Path) -> Result<NodeTls, Error> {
 
 /// The nodes of one group.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Machines {
     /// `namespace/name`.
     pub(crate) group: String,
@@ -377,7 +374,7 @@ impl Machines {
 #[cfg(test)]
 mod tests {
     use synod_api::v1alpha1::PartitionGroupSpec;
-    use synod_controller::internal::membership::{Role, Running, Step};
+    use synod_controller::membership::{Role, Running, Step};
     use synod_types::LogIndex;
 
     use super::*;

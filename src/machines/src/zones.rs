@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_yaml::Value;
 use synod_api::Problem;
-use synod_controller::internal::membership::{Location, Observation};
+use synod_controller::membership::{Location, Observation};
 use synod_controller::message::join_names;
 use synod_types::check_label;
 
@@ -72,7 +72,7 @@ impl Zones {
 
 #[cfg(test)]
 mod tests {
-    use synod_controller::internal::membership::{Member, Node, Replica, Running};
+    use synod_controller::membership::{Member, Node, Replica, Running};
 
     use super::*;
 

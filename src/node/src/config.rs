@@ -87,7 +87,7 @@ impl Config {
             protocol: ProtocolKind::default(),
             raft: raft::Options::default(),
             replica: replica::Options::default(),
-            wal_segment_bytes: synod_types::internal::space::SEGMENT_BYTES,
+            wal_segment_bytes: synod_types::space::SEGMENT_BYTES,
             file_thresholds: FileThresholds::default(),
             check_interval: Duration::from_secs(3_600),
             backup: None,
@@ -98,7 +98,6 @@ impl Config {
 
 /// How a node hosts its replicas. By default, everything runs on the runtime that starts the node, and replicas share nothing.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Hosting {
     /// The runtime of the port for clients and of the gateways, with their TLS.
     pub connections: Option<Handle>,

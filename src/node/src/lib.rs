@@ -33,8 +33,6 @@ mod config;
 mod disk;
 mod drain;
 mod host;
-#[doc(hidden)]
-pub mod internal;
 mod memory;
 mod net;
 mod node;
@@ -43,22 +41,31 @@ mod service;
 mod telemetry;
 
 pub use clock::SystemClock;
-pub use config::{Config, ListenError};
+pub use config::{Config, Hosting, ListenError};
 pub use disk::log::{LogWriter, Write};
-pub use disk::replica_dir::{Opened, ReplicaDir, ReplicaDirError};
+pub use disk::replica_dir::{
+    CatchUp, Opened, ReplicaDir, ReplicaDirError, accept_snapshot, restart, set_space_short,
+};
+pub use host::notice::{describe_etcd_port, set_gateway_notice};
 pub use memory::buffers::Buffers;
 pub use memory::responses::Unread;
 pub use net::accept::{connections, grpc_server};
+pub use net::gateway_server::Finite;
+pub use node::dispatch::Shortcut;
+pub use node::gateways::{GatewayPort, LateBind, PortTls};
 pub use node::{Node, StartError};
 pub use service::access::ClientAccess;
+pub use service::chunks::Chunks;
 pub use service::{
     AppliedIndex, GatewayRoutes, Primitive, Primitives, ReplicaProgress, ReplicaView, UnaryService, Watch,
-    call_timeout, client_common_name, is_encrypted, running_replica,
+    WholeRevisions, call_timeout, client_common_name, is_encrypted, read_whole_revisions, running_replica,
 };
 pub use synod_grants::{TlsError, check_tls_dir};
 pub use synod_storage::state::FileThresholds;
 pub use telemetry::audit::AuditLevel;
+pub use telemetry::audit::calls::note_etcd_user;
 pub use telemetry::http::http_paths;
+pub use telemetry::log_output::{LogLine, LogOutput};
 pub use telemetry::measurements::{Measurements, PeerTraffic};
 pub use telemetry::metrics::sample_metrics;
 

@@ -8,8 +8,12 @@
 //!
 //! The log with the prefix `P` is in the subdirectory `log-P`.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs::{
+    File, {self},
+};
+use std::io::{
+    Write as _, {self},
+};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};

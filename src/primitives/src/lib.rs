@@ -18,8 +18,6 @@
 
 mod engine;
 mod features;
-#[doc(hidden)]
-pub mod internal;
 mod kinds;
 mod records;
 
@@ -27,20 +25,40 @@ pub use engine::access::{
     application_of, application_of_command, description_of, descriptions, is_registered, key_of_query,
     keys_of, name_of, required_level, required_level_of_query,
 };
-pub use engine::apply::{apply, end_session_later, fire_timer, session_ended};
+pub use engine::account::{application_limit, set_application_limit};
+pub use engine::apply::{apply, apply_in_place, end_session_later, fire_timer, session_ended};
 pub use engine::change::Change;
 pub use engine::context::{Environment, Placement, UnfinishedTransaction};
+pub use engine::deferred::{Completed, Deferred};
+pub use engine::files::{discard_lost, might_need, might_read_files, name_pieces, read_ahead};
 pub use engine::meter::Meter;
+pub use engine::ownership::indexes_skipped;
 pub use engine::query::query;
-pub use engine::quota::{message_bytes_max, state_bytes_with_reserve};
+pub use engine::quota::{
+    VolumeUse, message_bytes_max, message_limit, set_message_limit, state_bytes_with_reserve, volume_full,
+    volume_use,
+};
+pub use engine::recovery::epoch::{GAP, Loss, NUMBERS_PER_MS, epoch, set_epoch, skip_lost};
 pub use engine::recovery::{raise_floor, skip_numbers};
+pub use engine::references::{References, piece_from_wire, piece_to_wire};
+pub use engine::registry::might_exist;
+pub use engine::registry::sizes::stored_sizes;
 pub use engine::restore::release_all;
 pub use engine::scan::{ScanChunks, scan};
+pub use engine::split::{end_transaction, keep_share};
 pub use engine::timers::next_deadline;
 pub use features::cache::{
     CacheEntries, CacheEntry, CacheExcess, cache_entries, cache_excess, caches, crowded_caches,
 };
+pub use features::leases::leader_changed;
 pub use features::stages::{Stage, StepObserver, TransactionStep, open_transactions};
+pub use features::undo::extract::{Portion, Settled};
+pub use features::undo::layout::can_undo;
+pub use features::undo::tokens::token_record;
+pub use kinds::keyspace::protection::{
+    any_protected_keyspace, etcd_level_of_command, etcd_level_of_query, might_enable_auth, protected_keyspace,
+};
+pub use records::contents::{free_unused_chunks, has_unused_chunks};
 pub use records::keys;
 
 #[cfg(test)]

@@ -8,17 +8,19 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
-use synod_proto::primitive::v1::{self as wire, Command, Create, Options, Query};
+use synod_proto::primitive::v1::{
+    Command, Create, Options, Query, {self as wire},
+};
 use synod_storage::state::{KeyRange, MemoryStore, StateHash, StateRead as _, StateStore as _, Table};
 use synod_types::{
     Error, ErrorCode, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId,
     PrimitiveKind, Sequence, SessionId, SlotTable,
 };
 
-use crate::internal::{Completed, Deferred, leader_changed};
 use crate::records::keys::META_GAPS;
 use crate::{
-    Change, Environment, Meter, Placement, UnfinishedTransaction, apply, fire_timer, query, session_ended,
+    Change, Completed, Deferred, Environment, Meter, Placement, UnfinishedTransaction, apply, fire_timer,
+    leader_changed, query, session_ended,
 };
 
 /// Applies commands one by one, each at its own index, as a replica does. After every rejected command it checks that

@@ -1,7 +1,6 @@
 //! Conversions between protobuf messages and the types of `synod-types`.
 
-use synod_types::internal::{OutOfRange, Reason};
-use synod_types::{Error, ErrorCode, Limits};
+use synod_types::{Error, ErrorCode, Limits, OutOfRange, Reason};
 
 use crate::stream::v1::Retention;
 use crate::types::v1 as wire;

@@ -1,7 +1,6 @@
 //! The metadata with which a node or the controller limits a session stream to the etcd permission of its own caller.
 
-use synod_types::AccessLevel;
-use synod_types::internal::EtcdPermission;
+use synod_types::{AccessLevel, EtcdPermission};
 use tonic::metadata::MetadataMap;
 
 /// Its value is the number of an [`AccessLevel`], or 0 for none. A stream without it is not limited.

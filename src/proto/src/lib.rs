@@ -23,14 +23,10 @@ mod convert;
 #[cfg(feature = "grpc")]
 mod corked;
 #[cfg(feature = "crypto")]
-#[doc(hidden)]
 pub mod crypto;
 mod envelopes;
 #[cfg(feature = "grpc")]
 mod etcd_permission;
-#[cfg(feature = "grpc")]
-#[doc(hidden)]
-pub mod internal;
 mod kind;
 #[cfg(feature = "grpc")]
 mod known_fields;
@@ -47,11 +43,22 @@ mod top;
 mod usage;
 
 #[cfg(feature = "grpc")]
-pub use by_name::{ByName, EncodedCall};
+pub use by_name::ByName;
+#[cfg(feature = "grpc")]
+pub use by_name::EncodedCall;
 #[cfg(feature = "grpc")]
 pub use codec::decode as decode_call;
 pub use convert::ERROR_METADATA;
+#[cfg(feature = "grpc")]
+pub use corked::Corked;
+#[cfg(feature = "grpc")]
+pub use etcd_permission::etcd_permission_limit;
+#[cfg(feature = "grpc")]
+pub use etcd_permission::limit_etcd_permission;
 pub use limited::{REQUEST_PARTS_MAX, decode_request};
+pub use older_errors::{is_blocked, restore_progress};
+#[cfg(feature = "grpc")]
+pub use synod_service_macro::service;
 
 /// The encoded file descriptors of all services except those of etcd, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

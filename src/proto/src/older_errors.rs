@@ -3,14 +3,14 @@
 //!
 //! No other code reads the message of an [`Error`]. New errors get their reason and fields where they are created.
 
-use synod_types::internal::{OutOfRange, Reason};
-use synod_types::{Error, ErrorCode};
+use synod_types::{Error, ErrorCode, OutOfRange, Reason};
 
 #[cfg(feature = "grpc")]
-use crate::{
-    admin::v1::Replica,
-    controller::v1::{Group, RestoreProgress},
-};
+use crate::admin::v1::Replica;
+#[cfg(feature = "grpc")]
+use crate::controller::v1::Group;
+#[cfg(feature = "grpc")]
+use crate::controller::v1::RestoreProgress;
 
 /// Whether a replica cannot apply its next log entry. Nodes up to release `6506583c` report this only in `problem`.
 #[cfg(feature = "grpc")]

@@ -4,7 +4,9 @@ use serde::Serializer;
 
 use crate::primitive::v1::eviction::Policy;
 use crate::primitive::v1::options::OfType;
-use crate::stream::v1::{self as stream, Retention};
+use crate::stream::v1::{
+    Retention, {self as stream},
+};
 
 impl OfType {
     /// Turns new options into those to store. They replace the `stored` ones, except for the rate and the maximum age of dead letters

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use crate::admin::v1::{Account, TopResponse};
 
 impl TopResponse {
-    /// Internal: adds the parts. Each list keeps this many of the busiest accounts, and then those among as many of the largest.
-    #[doc(hidden)]
+    /// Adds the parts. Each list keeps this many of the busiest accounts, and then those among as many of the largest.
     pub fn sum(parts: impl IntoIterator<Item = Self>, count: usize) -> Self {
         let mut sums = [const { BTreeMap::new() }; 3];
         for Self { applications, primitives, clients, nodes: _ } in parts {
@@ -21,8 +20,7 @@ impl TopResponse {
 }
 
 impl Account {
-    /// Internal: the mean time from the arrival of a request to its reply, in seconds.
-    #[doc(hidden)]
+    /// The mean time from the arrival of a request to its reply, in seconds.
     pub fn mean_waiting_seconds(&self) -> Option<f64> {
         (self.requests_per_second > 0.0).then(|| self.waiting_seconds_per_second / self.requests_per_second)
     }

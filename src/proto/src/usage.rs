@@ -3,8 +3,7 @@
 use crate::primitive::v1::Usage;
 
 impl Usage {
-    /// Internal: the sum of two parts. It is unknown if that of one part is, because its node is too old.
-    #[doc(hidden)]
+    /// The sum of two parts. It is unknown if that of one part is, because its node is too old.
     pub fn sum(one: Option<Self>, other: Option<Self>) -> Option<Self> {
         let (one, other) = one.zip(other)?;
         // Only maps, sets, multimaps and hashes have several parts.

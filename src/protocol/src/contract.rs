@@ -282,18 +282,16 @@ pub trait Protocol: Send {
     /// [`Rejected::NotLeader`], [`Rejected::Busy`] while another change is in progress, or [`Rejected::Invalid`].
     fn change(&mut self, change: &Change) -> Result<LogIndex, Rejected>;
 
-    /// Internal: as [`Protocol::change`], for a swap. All members must know swaps.
+    /// As [`Protocol::change`], for a swap. All members must know swaps.
     ///
     /// A primary with backups needs none: each of them can continue alone, so one more voter never lowers the fault tolerance.
-    #[doc(hidden)]
     fn swap(&mut self, _swap: Swap) -> Result<LogIndex, Rejected> {
         Err(Rejected::Invalid(
             "this protocol has no swaps: promote the learner, then remove the voter".to_owned(),
         ))
     }
 
-    /// Internal: the swap that counts in the quorums of this member, and has not ended. Cheap.
-    #[doc(hidden)]
+    /// The swap that counts in the quorums of this member, and has not ended. Cheap.
     fn current_swap(&self) -> Option<Swap> {
         None
     }
@@ -343,8 +341,7 @@ pub trait Protocol: Send {
         true
     }
 
-    /// Internal: the minimum election timeout. Cheap.
-    #[doc(hidden)]
+    /// The minimum election timeout. Cheap.
     fn min_election_timeout(&self) -> Duration {
         crate::Options::default().election_timeout()
     }

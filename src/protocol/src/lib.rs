@@ -18,8 +18,6 @@
 
 mod configuration;
 mod contract;
-#[doc(hidden)]
-pub mod internal;
 mod kind;
 mod lease;
 mod membership;
@@ -38,7 +36,7 @@ pub use contract::{
     SnapshotMetadata, Start, Status, Token,
 };
 pub use kind::ProtocolKind;
-pub use membership::{Change, Membership};
+pub use membership::{Change, Membership, Swap};
 pub use message::{Message, MessageKind, StateCheck};
 pub use options::Options;
 /// The earlier name of [`primary_backup`].

@@ -4,14 +4,12 @@
 use prost::Message as _;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Proposal, RaiseFeatureLevel};
-use synod_protocol::internal::Swap;
-use synod_protocol::{Change, Protocol, Rejected, Role, Status};
-use synod_types::internal::Feature;
-use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, MemberId, Monotonic, Quorums};
+use synod_protocol::{Change, Protocol, Rejected, Role, Status, Swap};
+use synod_types::{Error, ErrorCode, Feature, FeatureLevel, LogIndex, MemberId, Monotonic, Quorums};
 
+use crate::Effect;
 use crate::event::{Admin, Options};
 use crate::fitness::{CAUGHT_UP_ENTRIES, Fitness, Unfit};
-use crate::internal::Effect;
 use crate::leader::not_leader;
 use crate::machine::{Machine, check_member};
 use crate::snapshots::Snapshots;

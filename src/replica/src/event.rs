@@ -9,11 +9,10 @@ use synod_proto::log::v1::proposal;
 use synod_proto::session::v1::{Request, reply};
 use synod_proto::types::v1::Member;
 use synod_protocol::{Configuration, Message, Persist, Role, SnapshotMetadata, Token};
-use synod_storage::internal::{Piece, PieceId};
 use synod_storage::state::{StateSnapshot, StateStore};
-use synod_types::internal::EtcdPermission;
-use synod_types::internal::space::Space;
-use synod_types::{Error, FeatureLevel, Index, Limits, LogIndex, MemberId, Position, Term};
+use synod_storage::{Piece, PieceId};
+use synod_types::space::Space;
+use synod_types::{Error, EtcdPermission, FeatureLevel, Index, Limits, LogIndex, MemberId, Position, Term};
 
 use crate::Features;
 use crate::access::Caller;
@@ -211,7 +210,7 @@ pub enum Input {
     /// As `Admin`, for a request to discard the next lost pieces.
     DiscardLost(u64),
     /// As `Admin`, for a request to swap a voter with a learner.
-    Swap(u64, synod_protocol::internal::Swap),
+    Swap(u64, synod_protocol::Swap),
     /// The pieces of the last [`Effect::LoadPayloads`] were loaded, as far as possible.
     PayloadsLoaded,
     /// A round of repair has these pieces of damaged files in memory. The replica writes them again.
@@ -224,7 +223,6 @@ pub enum Input {
 
 /// A kind of file that a running replica can replace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DamagedFile {
     /// A snapshot. The replica saves another one.
     Snapshot,

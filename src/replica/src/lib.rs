@@ -60,14 +60,11 @@ mod admin;
 mod buffers;
 mod event;
 mod fitness;
-#[doc(hidden)]
-pub mod internal;
 mod leader;
 mod legacy;
 pub mod machine;
 mod neighbors;
 mod reads;
-mod released;
 mod repair;
 mod replica;
 mod snapshots;
@@ -79,11 +76,15 @@ mod tests;
 
 pub use access::Caller;
 pub use buffers::buffer_bytes;
-pub use event::{Admin, ClientId, DamagedFile, Options, SnapshotJob, Tag};
+pub use event::{Admin, ClientId, ClockKeyspace, DamagedFile, Effect, Input, Options, SnapshotJob, Tag};
+pub use fitness::balance::{BalanceView, Balancer, Offer};
+pub use fitness::{FitnessReport, Unfit};
 pub use machine::feature_level::{FIRST_LEVEL, Features};
+pub use machine::restore::number_by_clock;
 pub use machine::{BootstrapConfiguration, Configuration, History};
+pub use neighbors::{Neighbors, memory_share};
 pub use reads::reply_budget::{SMALL_BYTES as SMALL_REPLY_BYTES, payload_bytes};
-#[allow(deprecated)]
-pub use released::{Effect, Input, Replica};
-pub use replica::Status;
+pub use repair::{Copies, Damage, PIECES_BYTES_MAX, RepairHost, RepairReport, take_batch};
+pub use replica::{Replica, Status};
 pub use snapshots::recovery::{PersistedState, Recovered, recover};
+pub use snapshots::replayed::Replayed;

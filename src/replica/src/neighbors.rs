@@ -1,6 +1,6 @@
 //! The other replicas on a node of a set. They divide the buffers, and can share the limit of the state.
 
-use synod_types::internal::space::{guaranteed_bytes, shared_snapshot_log_bytes};
+use synod_types::space::{guaranteed_bytes, shared_snapshot_log_bytes};
 
 use crate::Options;
 use crate::machine::Machine;

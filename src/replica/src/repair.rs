@@ -11,7 +11,7 @@
 
 use bytes::Bytes;
 use synod_proto::types::v1::Member;
-use synod_storage::internal::Piece;
+use synod_storage::Piece;
 use synod_types::{LogIndex, MemberId};
 
 /// The size from which a batch of pieces is full.
@@ -50,7 +50,7 @@ pub trait RepairHost {
     /// Asks another member for pieces. `blocked` is the entry that needs them, or 0. `None` if it does not answer.
     fn ask(&mut self, member: &Member, pieces: &[Piece], blocked: LogIndex) -> Option<Copies>;
 
-    /// Reports [`Rewrite`](crate::internal::Input::Rewrite), and waits until the replica has processed it. Returns false if the replica
+    /// Reports [`Rewrite`](crate::Input::Rewrite), and waits until the replica has processed it. Returns false if the replica
     /// has stopped.
     fn rewrite(&mut self, pieces: Vec<Piece>) -> bool;
 }

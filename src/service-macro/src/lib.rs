@@ -1,5 +1,4 @@
 //! Internal. The attribute for implementations of gRPC services, which `synod-proto` exports.
-#![doc(hidden)]
 
 use proc_macro::TokenStream;
 use quote::ToTokens as _;
@@ -9,7 +8,6 @@ use syn::{Error, FnArg, ImplItem, ImplItemFn, ItemImpl, PatType, Path, ReturnTyp
 ///
 /// The methods of a service have bounds on their lifetimes. Under such bounds, the compiler caches no proof that a type is `Send`,
 /// and visits all types of the node again for each method. This attribute moves each body into a function without bounds.
-#[doc(hidden)]
 #[proc_macro_attribute]
 pub fn service(_: TokenStream, item: TokenStream) -> TokenStream {
     syn::parse(item)

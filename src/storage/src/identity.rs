@@ -48,7 +48,6 @@ pub struct Identity {
 
 /// An error while reading the identity of a replica.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum IdentityError {
     /// The disk failed.
     #[error(transparent)]

@@ -17,8 +17,20 @@ pub mod disk;
 mod fields;
 pub mod formats;
 pub mod identity;
-#[doc(hidden)]
-pub mod internal;
 pub mod snapshot;
 pub mod state;
 pub mod wal;
+
+pub use snapshot::preload::{DamagedFiles, Preloaded, preload_newest};
+pub use snapshot::reader::verify_content;
+pub use snapshot::receiver::open_foreign;
+pub use snapshot::store::newest_despite_files;
+pub use state::file_table::Replaced;
+pub use state::file_table::repair::FileUsage;
+pub use state::pairs::pairs_without_contents;
+pub use state::piece::{Piece, PieceId};
+pub use state::sizes::Size;
+pub use wal::backlog::Backlog;
+pub use wal::files::SpareFiller;
+pub use wal::journal::{Invitation, Journal, JournalSizes, needs_replay};
+pub use wal::space::{LogSpace, small_segment_bytes};

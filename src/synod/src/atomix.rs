@@ -12,8 +12,8 @@ use tokio::signal::unix::SignalKind;
 use tokio::sync::watch;
 
 use synod_cli::exit::{Exit, Failure};
-use synod_cli::target::{Owner, Target, process_name};
 use synod_cli::signals::SignalReceiver;
+use synod_cli::target::{Owner, Target, process_name};
 
 /// Time between attempts to find the group.
 const RETRY: Duration = Duration::from_secs(2);

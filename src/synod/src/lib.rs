@@ -6,8 +6,6 @@
 mod atomix;
 mod backup;
 mod help;
-#[doc(hidden)]
-pub mod internal;
 mod logging;
 mod node;
 #[cfg(feature = "operator")]
@@ -16,9 +14,9 @@ mod operator;
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
-use clap::{FromArgMatches as _, Parser};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use synod_cli::{bench, commands, exit, kubectl};
-use synod_node::internal::LogOutput;
+use synod_node::LogOutput;
 
 static VERSION: LazyLock<String> = LazyLock::new(|| [synod_cli::VERSION, env!("COMMIT_NOTE")].concat());
 
@@ -58,8 +56,7 @@ pub fn run() -> ExitCode {
     if kubectl::is_called() {
         return kubectl::run();
     }
-    let matches =
-        synod_cli::parse(help::with_groups(internal::program()), std::env::args_os().collect());
+    let matches = synod_cli::parse(help::with_groups(program()), std::env::args_os().collect());
     let Arguments { logging, command } =
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let (filter, output) = match command {
@@ -74,7 +71,7 @@ pub fn run() -> ExitCode {
     };
     logging.start(filter, output);
     let result = match command {
-        Command::Client(command) => Ok(command.run(internal::program)),
+        Command::Client(command) => Ok(command.run(program)),
         Command::Atomix(arguments) => Ok(commands::run(arguments.run())),
         Command::Bench(arguments) => bench::run(arguments),
         Command::Dev(arguments) => synod_dev::run(arguments),
@@ -94,4 +91,9 @@ pub fn run() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// The definition of all commands.
+pub fn program() -> clap::Command {
+    synod_cli::with_shared_rules(Arguments::command())
 }

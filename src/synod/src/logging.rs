@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal as _;
 
-use synod_node::internal::{LogLine, LogOutput};
+use synod_node::{LogLine, LogOutput};
 use tracing::Metadata;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
@@ -17,7 +17,7 @@ const MOVED: [(&str, &str); 22] = [
     ("synod_cli::node", "synod::node"),
     ("synod_cli::operator", "synod::operator"),
     ("synod_client::grants", "synod_client::connection::grants"),
-    ("synod_controller::membership", "synod_controller::internal::membership"),
+    ("synod_controller::membership", "synod_controller::membership"),
     ("synod_node::accept", "synod_node::net::accept"),
     ("synod_node::driver", "synod_node::host::driver"),
     ("synod_node::host::load", "synod_node::host::start"),
@@ -31,7 +31,7 @@ const MOVED: [(&str, &str); 22] = [
     ("synod_node::snapshots", "synod_node::disk::snapshots"),
     ("synod_node::tls", "synod_node::net::tls"),
     ("synod_node::writer", "synod_node::disk::writer"),
-    ("synod_operator::membership", "synod_controller::internal::membership"),
+    ("synod_operator::membership", "synod_controller::membership"),
 ];
 
 /// The logging options.
@@ -133,7 +133,7 @@ mod tests {
         let subscriber = tracing_subscriber::fmt().with_env_filter(with_moved_modules(filter)).finish();
         tracing::subscriber::with_default(subscriber, || {
             [
-                tracing::enabled!(target: "synod_controller::internal::membership::register", Level::DEBUG),
+                tracing::enabled!(target: "synod_controller::membership::register", Level::DEBUG),
                 tracing::enabled!(target: "synod_dev::group", Level::DEBUG),
                 tracing::enabled!(target: "synod_node::host::driver", Level::DEBUG),
             ]

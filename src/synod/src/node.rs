@@ -12,10 +12,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use synod_gateways::{atomix_2019, etcd};
-use synod_node::internal::Hosting;
-use synod_node::{AuditLevel, ClientAccess, Config, Node};
+use synod_node::{AuditLevel, ClientAccess, Config, Hosting, Node};
 use synod_protocol::{ProtocolKind, raft};
-use synod_replica::{self as replica, Features};
+use synod_replica::{
+    Features, {self as replica},
+};
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::SignalKind;
 
@@ -516,8 +517,7 @@ async fn until_signal(
 #[cfg(test)]
 mod tests {
     use clap::{Args as _, FromArgMatches as _};
-    use synod_api::ReadConfirmation;
-    use synod_api::v1alpha1::ProtocolOptions;
+    use synod_api::v1alpha1::{ProtocolOptions, ReadConfirmation};
 
     use super::*;
 

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 
 use anyhow::Context as _;
-use synod_api::PullPolicy;
+use synod_api::v1alpha1::PullPolicy;
 use synod_operator::kubernetes::{
-    self, AccessMode, ClusterSettings, ControllerTls, MetricsClients, Options, Settings,
+    AccessMode, ClusterSettings, ControllerTls, MetricsClients, Options, Settings, {self},
 };
 use tokio::signal::unix::SignalKind;
 

@@ -6,9 +6,9 @@
 //! What must not go here: I/O and clocks. The caller implements [`Partitions`].
 
 mod commit;
+pub mod fences;
 mod finish;
-#[doc(hidden)]
-pub mod internal;
+pub mod lock_order;
 mod locks;
 mod read;
 mod transfer;

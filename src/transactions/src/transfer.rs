@@ -9,7 +9,6 @@ use synod_types::{Error, ErrorCode};
 
 /// One of the two primitives of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Side {
     /// Whether it is the source.
     pub is_source: bool,

@@ -1,6 +1,8 @@
 //! Permissions for the data of a group.
 
-use std::fmt::{self, Write as _};
+use std::fmt::{
+    Write as _, {self},
+};
 
 use crate::{Error, ErrorCode, fnv1a32};
 

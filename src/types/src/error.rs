@@ -7,7 +7,7 @@
 
 use std::fmt;
 
-use crate::internal::{InvalidField, OutOfRange, Reason};
+use crate::{InvalidField, OutOfRange, Reason};
 
 /// A result whose error is [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -221,7 +221,6 @@ impl Error {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl Error {
     /// The cause, if code must distinguish it from others with the same code.
     pub const fn reason(&self) -> Option<Reason> {

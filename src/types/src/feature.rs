@@ -182,8 +182,7 @@ features! {
 }
 
 impl FeatureLevel {
-    /// Internal: whether this level has a feature.
-    #[doc(hidden)]
+    /// Whether this level has a feature.
     #[inline]
     pub const fn has(self, feature: Feature) -> bool {
         self.0 >= feature.level().0

@@ -13,8 +13,6 @@ mod error;
 mod etcd_permission;
 mod feature;
 mod ids;
-#[doc(hidden)]
-pub mod internal;
 mod invalid_field;
 mod kind;
 mod limits;
@@ -25,16 +23,19 @@ mod purpose;
 mod quorums;
 mod reason;
 mod slots;
-mod space;
+pub mod space;
 mod state_pressure;
 mod time;
 
-pub use access::{AccessLevel, role_binding};
+pub use access::{AccessLevel, CERTIFICATE_PREFIX, Rule, advise_certificate, role_binding};
 pub use controller::{
     CONTROLLER_CA_CONFIG_MAP, CONTROLLER_CA_KEY, CONTROLLER_SERVICE, CONTROLLER_TOKEN_AUDIENCE,
 };
 pub use error::{Error, ErrorCode, Result};
+pub use etcd_permission::EtcdPermission;
+pub use feature::Feature;
 pub use ids::{MemberId, PartitionId, PrimitiveId, Sequence, SessionId};
+pub use invalid_field::{InvalidField, OutOfRange};
 pub use kind::PrimitiveKind;
 pub use limits::{Limits, REQUEST_BYTES_MAX};
 pub use listen::without_ipv6;
@@ -42,6 +43,7 @@ pub use name::{Application, DEFAULT_APPLICATION, DEFAULT_NAMESPACE, PrimitiveNam
 pub use order::{FeatureLevel, Fence, Index, LogIndex, Position, Term, Version};
 pub use purpose::Purpose;
 pub use quorums::Quorums;
+pub use reason::Reason;
 pub use slots::{Slot, SlotTable, fnv1a32, partition_of_new_group, slot_count, slot_of};
 pub use state_pressure::{REDUCE_STATE, StatePressure};
-pub use time::{Clock, LogTime, Monotonic, Random};
+pub use time::{Clock, LogTime, Monotonic, Random, next_multiple};

@@ -2,7 +2,6 @@
 //! `cargo run` has compiled. `tests/offline/project/builds.rs` names those that are missing.
 //!
 //! No crate depends on this one. So it has no effect on `cargo install`, or on a build with `--package synod`.
-#![doc(hidden)]
 
 #[cfg(feature = "rand_core")]
 use rand_core as _;

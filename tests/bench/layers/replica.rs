@@ -9,13 +9,14 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create};
 use synod_proto::session::v1::{Open, Propose, Request, reply, request};
 use synod_proto::types::v1::Member;
-use synod_protocol::Role;
-use synod_protocol::Start;
-use synod_protocol::raft::{self, Raft};
-use synod_replica::internal::{Effect, Input, Replica};
+use synod_protocol::raft::{
+    Raft, {self},
+};
+use synod_protocol::{Role, Start};
 use synod_replica::machine::Machine;
 use synod_replica::{
-    BootstrapConfiguration, ClientId, Configuration, Features, History, Options, payload_bytes,
+    BootstrapConfiguration, ClientId, Configuration, Effect, Features, History, Input, Options, Replica,
+    payload_bytes,
 };
 use synod_storage::state::MemoryStore;
 use synod_types::{Limits, LogTime, MemberId, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, SlotTable};

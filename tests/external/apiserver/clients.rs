@@ -12,8 +12,8 @@ use rcgen::{
 };
 use serde_json::{Value, json};
 use synod_controller::channel::{ClientCertificate, NodeTls};
-use synod_controller::internal::ClientIdentity;
-use synod_controller::internal::membership::AdminChannel;
+use synod_controller::membership::AdminChannel;
+use synod_grants::ClientIdentity;
 use synod_harness::ports::unique_address;
 use synod_harness::{check, eventually_blocking};
 use synod_proto::controller::v1::controller_client::ControllerClient;

@@ -1,6 +1,8 @@
 //! Groups on plain machines with small volumes and the default settings.
 
-use std::fs::{self, File};
+use std::fs::{
+    File, {self},
+};
 use std::process::{Child, Command, Stdio};
 
 use synod_effort::by_effort;

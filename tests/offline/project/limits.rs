@@ -38,12 +38,8 @@ fn page_lists_every_limit_of_the_spec_with_default_and_range() {
     let crd: Value = serde_yaml::from_str(&crd).unwrap();
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
     let fields = schema["spec"]["properties"]["limits"]["properties"].as_object().unwrap();
-    let defaults = synod_controller::internal::membership::BootstrapConfiguration::new(
-        Vec::new(),
-        1,
-        &Limits::default(),
-        0,
-    );
+    let defaults =
+        synod_controller::membership::BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 0);
     let defaults = serde_json::to_value(defaults.unwrap().limits).unwrap();
     for (name, field) in fields {
         let description = field["description"].as_str().unwrap();

@@ -1,7 +1,7 @@
 //! The buffer below HTTP/2.
 
 use futures::FutureExt as _;
-use synod_proto::internal::Corked;
+use synod_proto::Corked;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
 #[tokio::test]

@@ -2,8 +2,7 @@
 
 use prost::Message;
 use synod_proto::types::v1 as wire;
-use synod_types::internal::{OutOfRange, Reason};
-use synod_types::{Error, ErrorCode, Limits};
+use synod_types::{Error, ErrorCode, Limits, OutOfRange, Reason};
 use tonic::{Code, Status};
 
 /// `google.rpc.Status`.

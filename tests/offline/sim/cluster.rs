@@ -1,7 +1,7 @@
 //! Runs with several partitions on the same nodes. `SYNOD_SIM_CLUSTER_SEED` replays one seed, and prints its event logs.
 
 use synod_effort::by_effort;
-use synod_testkit::internal::{Subject, run_cluster};
+use synod_testkit::{Subject, run_cluster};
 
 use crate::number;
 use crate::runner::{Summary, run_each};

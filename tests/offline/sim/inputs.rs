@@ -1,7 +1,7 @@
 //! The simulator must produce every input that a replica can get.
 
 use synod_protocol::ProtocolKind;
-use synod_testkit::internal::Subject;
+use synod_testkit::Subject;
 use synod_testkit::sim::{Focus, run_focused, run_with};
 use synod_types::FeatureLevel;
 

@@ -1,8 +1,10 @@
 //! The budget for the syncs that a put waits for.
 
 use synod_effort::by_effort;
-use synod_testkit::internal::Arrivals::{self, Clients, PerSecond};
-use synod_testkit::internal::measure_latency;
+use synod_testkit::Arrivals::{
+    Clients, PerSecond, {self},
+};
+use synod_testkit::measure_latency;
 
 /// The partitions, the load, and the budgets: the mean latency of a put in syncs, and the syncs of a node for each put. The
 /// messages and steps of a lone put take a fifth of a sync. Among other puts, it usually also waits for the rest of a running sync.

@@ -4,7 +4,7 @@
 
 use synod_effort::by_effort;
 use synod_protocol::ProtocolKind;
-use synod_testkit::internal::run_progress;
+use synod_testkit::run_progress;
 
 use crate::number;
 use crate::runner::{replay, run_each};

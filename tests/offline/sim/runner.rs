@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 use synod_protocol::ProtocolKind;
-use synod_testkit::internal::Inputs;
+use synod_testkit::Inputs;
 use synod_testkit::sim::{Fault, Report, run_with};
 
 use crate::number;

@@ -14,7 +14,9 @@ use tokio::time::timeout;
 
 use super::output::matches;
 use super::pages::{Page, assert_none, root};
-use crate::running::{self, Dev, binary, example};
+use crate::running::{
+    Dev, binary, example, {self},
+};
 
 /// The README's first command, without its files.
 const START: &str = "cargo run -- dev ";

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use synod_controller::internal::membership::register::{self, Poller};
-use synod_controller::internal::membership::{AdminChannel, Nodes};
+use synod_controller::membership::register::{
+    Poller, {self},
+};
+use synod_controller::membership::{AdminChannel, Nodes};
 use synod_protocol::ProtocolKind;
 
 /// The protocol that `SYNOD_TEST_PROTOCOL` selects, as in manifests. Defaults to Raft.

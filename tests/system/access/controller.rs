@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use synod_api::v1alpha1::PartitionGroup;
-use synod_controller::internal::Directory;
-use synod_controller::service::{Access, Catalog, ControllerService, Groups, Permission, Reviews, User};
+use synod_controller::service::{
+    Access, Catalog, ControllerService, Directory, Groups, Permission, Reviews, User,
+};
 use synod_types::{Error, ErrorCode};
 use tokio::net::TcpListener;
 use tokio::sync::watch;

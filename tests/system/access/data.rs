@@ -2,7 +2,9 @@
 
 use std::time::SystemTime;
 
-use futures::stream::{self, FuturesUnordered, StreamExt as _, TryStreamExt as _};
+use futures::stream::{
+    FuturesUnordered, StreamExt as _, TryStreamExt as _, {self},
+};
 use synod_grants::{CLOCK_SKEW, Signer, signer_uri};
 use synod_harness::{Certificates, DEADLINE, GROUP, Group, Pair};
 use synod_node::ClientAccess;
@@ -108,7 +110,10 @@ pub(super) async fn call(
 
 /// Calls an RPC of the service `Group` for an existing primitive, up to the first response with data.
 async fn call_group(channel: &Channel, method: &str, signed: Option<&[u8]>) -> Result<(), Status> {
-    use synod_proto::group::v1::{self as group, acquire_all_request, consume_request::Source};
+    use synod_proto::group::v1::consume_request::Source;
+    use synod_proto::group::v1::{
+        acquire_all_request, {self as group},
+    };
     use synod_proto::types::v1::Kind;
     use synod_proto::{objects, queue};
 
@@ -284,7 +289,8 @@ async fn export_requires_an_administrator_who_can_read_all_data() {
 
 #[tokio::test]
 async fn top_has_only_the_names_of_applications_that_the_user_can_read() {
-    use synod_proto::admin::v1::{TopRequest, load_client::LoadClient};
+    use synod_proto::admin::v1::TopRequest;
+    use synod_proto::admin::v1::load_client::LoadClient;
     let (group, ca) = start().await;
     let channel = ca.connect(group.ports[&0].client, None).await.unwrap();
     let everything = sign(&ca, &grant(Some(AccessLevel::Write)));

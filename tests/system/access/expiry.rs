@@ -3,7 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use futures::stream::{
+    StreamExt as _, TryStreamExt as _, {self},
+};
 use synod_grants::CLOCK_SKEW;
 use synod_harness::{Certificates, DEADLINE, GROUP, check, eventually, soon};
 use synod_node::ClientAccess;

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use synod_harness::DEADLINE;
-use synod_primitives::internal::can_undo;
+use synod_primitives::can_undo;
 use synod_types::PrimitiveKind;
 use tokio::time::timeout;
 

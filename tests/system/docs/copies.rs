@@ -1,6 +1,8 @@
 //! What the pages repeat from elsewhere agrees with its source.
 
-use synod_tests::manual::pages::{self, Page, root};
+use synod_tests::manual::pages::{
+    Page, root, {self},
+};
 
 #[test]
 fn readme_has_the_command_for_the_tests() {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use synod_tests::manual::pages::{self, Page, assert_none, root};
+use synod_tests::manual::pages::{
+    Page, assert_none, root, {self},
+};
 
 #[test]
 fn relative_links_and_anchors_resolve() {

@@ -1,7 +1,9 @@
 //! The commands of the manual are safe to paste: into zsh, the default shell of macOS, and in a checkout.
 
 use synod_tests::manual::commands::commands;
-use synod_tests::manual::pages::{self, Page, assert_none, root};
+use synod_tests::manual::pages::{
+    Page, assert_none, root, {self},
+};
 
 fn scripts(page: &Page) -> Vec<&str> {
     let of_console = commands(page).into_iter().map(|(command, _)| command);

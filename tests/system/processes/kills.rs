@@ -3,7 +3,7 @@
 use synod_effort::by_effort;
 use synod_harness::eventually;
 use synod_storage::disk::RealDisk;
-use synod_storage::internal::needs_replay;
+use synod_storage::needs_replay;
 use synod_tests::workload::agreement::Agreement;
 use synod_tests::workload::history_checker::check_history;
 use synod_tests::workload::holders::Holders;

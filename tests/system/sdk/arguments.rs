@@ -4,7 +4,9 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use synod_tests::running::Dev;
 
-use super::drivers::{self, Driver, with};
+use super::drivers::{
+    Driver, with, {self},
+};
 
 /// Keys of all three partitions, in order.
 fn keys() -> Vec<String> {

@@ -17,8 +17,12 @@ use synod_types::{Limits, SlotTable, slot_count};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::controller::{self, Grants};
-use super::proxy::{self, Mode};
+use super::controller::{
+    Grants, {self},
+};
+use super::proxy::{
+    Mode, {self},
+};
 
 pub(crate) const PARTITIONS: u32 = 2;
 const REPLICAS: usize = 3;

@@ -6,9 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use prost::Message as _;
 use synod_api::v1alpha1::PartitionGroup;
-use synod_controller::internal::Directory;
 use synod_controller::service::{
-    Access, Catalog, ClientCertificate, ControllerService, Groups, Permission, Reviews, User,
+    Access, Catalog, ClientCertificate, ControllerService, Directory, Groups, Permission, Reviews, User,
 };
 use synod_grants::{CLOCK_SKEW, Signer};
 use synod_proto::access::v1::{Grant, SignedGrant};

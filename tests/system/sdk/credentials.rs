@@ -8,18 +8,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures::future::join_all;
 use rcgen::{CertificateParams, DistinguishedName, DnType, date_time_ymd};
 use serde_json::{Value, json};
-use synod_grants::internal::ClientIdentity;
+use synod_grants::ClientIdentity;
 use synod_harness::{Certificates, GROUP, Pair, check, eventually};
 use synod_proto::access::v1::{CallerKind, Revocation, RevocationList};
 use synod_proto::admin::v1::admin_client::AdminClient;
 use synod_proto::admin::v1::{RevokeRequest, StatusRequest};
 use synod_tests::running::{binary, command};
-use synod_types::AccessLevel::{self, Read, Write};
+use synod_types::AccessLevel::{
+    Read, Write, {self},
+};
 use tempfile::TempDir;
 use tokio::sync::watch;
 
 use super::cluster::{Cluster, NODES, PARTITIONS, name_on, nodes_of};
-use super::drivers::{self, Driver, Lines, Running};
+use super::drivers::{
+    Driver, Lines, Running, {self},
+};
 
 const LEASE_MS: u64 = 15_000;
 

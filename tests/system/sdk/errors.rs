@@ -11,7 +11,9 @@ use synod_harness::{check, eventually, soon};
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, name_on, nodes_of};
-use super::drivers::{self, Driver};
+use super::drivers::{
+    Driver, {self},
+};
 use super::proxy::Mode;
 
 /// A worker or a cleanup gives up after `UNAUTHENTICATED`.

@@ -5,7 +5,9 @@ use serde_json::{Value, json};
 use synod_types::PrimitiveKind::{Election, Lock};
 
 use super::cluster::Cluster;
-use super::drivers::{self, Driver, Running, with};
+use super::drivers::{
+    Driver, Running, with, {self},
+};
 use super::inspector::{Inspector, LONG_MS, Usage};
 use super::jobs::MODES;
 

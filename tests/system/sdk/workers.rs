@@ -4,11 +4,15 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-use synod_types::PrimitiveKind::{self, Queue, Stream};
+use synod_types::PrimitiveKind::{
+    Queue, Stream, {self},
+};
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, name_on, nodes_of};
-use super::drivers::{self, Driver, Running};
+use super::drivers::{
+    Driver, Running, {self},
+};
 use super::inspector::{CONSUMER, Inspector, LONG_MS};
 use super::source::Source;
 

@@ -44,9 +44,9 @@ pub use recovery::{DataLoss, RecoverySpec};
 pub use security::{AccessType, AuditLevel, NetworkPolicyMode, Revocation, SecuritySpec, TlsSpec, TlsType};
 pub use service::{ServiceSpec, ServiceType};
 pub use sets::{Placement, SET_PARTITIONS_MAX, SetsStatus};
-pub use spec::PartitionGroup;
 pub use spec::{
-    Durability, MEMBERS_MAX, PARTITIONS_MAX, PartitionGroupSpec, REPLICAS_MAX, UpdatePolicy, UpdateType,
+    Durability, MEMBERS_MAX, PARTITIONS_MAX, PartitionGroup, PartitionGroupSpec, REPLICAS_MAX, UpdatePolicy,
+    UpdateType,
 };
 pub use status::{
     MemberRole, MemberStatus, PartitionGroupStatus, PartitionPhase, PartitionStatus, StatusSummary,

@@ -13,7 +13,7 @@ use super::rules::survivor_is_member_id;
 #[non_exhaustive]
 pub struct RecoverySpec {
     /// Number of the partition. The first partition is 0.
-    #[schemars(range(max = crate::PARTITIONS_MAX - 1))]
+    #[schemars(range(max = crate::v1alpha1::PARTITIONS_MAX - 1))]
     pub partition: u32,
 
     /// ID of the surviving member. The condition `QuorumLost` names the member with the most data. The recovery gives

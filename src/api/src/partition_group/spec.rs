@@ -11,8 +11,10 @@ use super::rules::{
     name_length_is_valid, partitions_are_immutable, replicas_fit_accept_quorum, sets_exclude_atomix_2019,
     sets_fit_partitions, sets_limit_partitions, voting_replicas_are_odd,
 };
-use super::{Atomix2019Spec, EtcdSpec, LimitsSpec, ProtocolSpec, RecoverySpec, SecuritySpec, StorageSpec};
-use super::{BackupSpec, BootstrapSpec, PartitionGroupStatus, PodSpec, SET_PARTITIONS_MAX};
+use super::{
+    Atomix2019Spec, BackupSpec, BootstrapSpec, EtcdSpec, LimitsSpec, PartitionGroupStatus, PodSpec,
+    ProtocolSpec, RecoverySpec, SET_PARTITIONS_MAX, SecuritySpec, StorageSpec,
+};
 
 /// Maximum number of partitions in a group. Each partition has a StatefulSet, a PodDisruptionBudget, a ConfigMap and
 /// two Services, so one namespace should not have many more than a thousand. The data format would allow 32768.

@@ -10,8 +10,7 @@ mod spec;
 mod status;
 
 pub use options::*;
-pub use spec::Primitive;
-pub use spec::{DeletionPolicy, PrimitiveKind, PrimitiveSpec};
+pub use spec::{DeletionPolicy, Primitive, PrimitiveKind, PrimitiveSpec};
 pub use status::PrimitiveStatus;
 
 #[cfg(test)]

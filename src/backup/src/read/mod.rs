@@ -34,10 +34,14 @@ use self::progress::{OnProgress, Progress};
 use self::replay::{each_partition, replay};
 use crate::format::keys::Keys;
 use crate::format::messages::Verification;
-use crate::format::names::{self, Folder, Kind};
+use crate::format::names::{
+    Folder, Kind, {self},
+};
 use crate::location::{Location, Settings, check_id};
 use crate::store::bucket::Bucket;
-use crate::store::{self, in_parallel, local_error};
+use crate::store::{
+    in_parallel, local_error, {self},
+};
 use crate::time::{format_time, now_ms};
 
 const WARNINGS_MAX: usize = 20;
@@ -47,7 +51,6 @@ const RUNNING_MS: u64 = 60_000;
 
 /// The backup of one group. Times are in milliseconds since 1970, and 0 means never.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Summary {
     /// The name of the backup in its location.
     pub id: String,
@@ -86,7 +89,6 @@ pub struct Listed {
 
 /// The result of a successful verification.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Verified {
     /// What was restored.
     pub plan: RestorePlan,
@@ -99,7 +101,6 @@ pub struct Verified {
 
 /// A restored state that equals the one which the group had after the same entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct VerifiedPartition {
     /// The last log entry.
     pub log_index: u64,

@@ -2,7 +2,6 @@
 
 /// How much of a backup was read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Progress {
     /// The bytes that were read.
     pub done_bytes: u64,

@@ -1,6 +1,6 @@
 //! Questions about all backups in a store.
 
-use synod_replica::internal::number_by_clock;
+use synod_replica::number_by_clock;
 use synod_types::{LogTime, Result};
 
 use super::catalog::Catalog;

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use prost::Message as _;
-use synod_primitives::internal::{Portion, Settled, epoch};
-use synod_primitives::{Stage, open_transactions};
+use synod_primitives::{Portion, Settled, Stage, epoch, open_transactions};
 use synod_proto::admin::v1::RestorePlan;
 use synod_proto::map::v1::Transaction;
 use synod_proto::primitive::v1::undo_response::Clock;

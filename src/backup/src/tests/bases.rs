@@ -156,7 +156,7 @@ fn bug_new_base_repairs_a_bad_pack_that_no_verification_has_found() {
 #[test]
 fn needs_of_a_verification_are_known_once_all_partitions_have_a_window() {
     let world = World::new();
-    let needs = || crate::internal::needs(&world.settings).unwrap();
+    let needs = || crate::needs(&world.settings).unwrap();
     let mut leaders = [0, 1].map(|partition| world.node_with(initial_state(partition, 2), 1 << 20, 0));
     for leader in &mut leaders {
         assert_eq!(needs(), None);

@@ -5,7 +5,9 @@ use synod_effort::by_effort;
 use synod_primitives::{Stage, open_transactions};
 use synod_proto::list::v1 as list;
 use synod_proto::map::v1::transact_request::{Operation, operation};
-use synod_proto::map::v1::{self as map, Transaction};
+use synod_proto::map::v1::{
+    Transaction, {self as map},
+};
 use synod_proto::primitive::v1::transfer_request::{Add, Begin, End, Step, Take};
 use synod_proto::primitive::v1::{TransferRequest, TransferResponse, Transferred};
 use synod_proto::samples::SeededRandom;
@@ -189,7 +191,7 @@ fn larger_group_has_exactly_the_transactions_that_committed() {
 
 #[test]
 fn undo_reads_exactly_the_transactions_that_committed() {
-    use crate::internal::{Part, Selection, extract};
+    use crate::{Part, Selection, extract};
     let mut random = SeededRandom::new(21);
     let (world, mut nodes, mut clients) = prepare(&mut random, [0; 3]);
     let slots = SlotTable::new(PARTITIONS).unwrap();

@@ -7,7 +7,7 @@ use synod_proto::keyspace::v1::{
     ChangesRequest, ChangesResponse, ImportRequest, ImportResponse, TransactResponse,
 };
 use synod_proto::samples::{SeededRandom, typical};
-use synod_replica::internal::number_by_clock;
+use synod_replica::number_by_clock;
 
 use super::*;
 
@@ -19,7 +19,7 @@ fn copy(machine: &Machine) -> Machine {
 }
 
 fn epoch(machine: &Machine) -> u64 {
-    synod_primitives::internal::epoch(machine.store()).unwrap()
+    synod_primitives::epoch(machine.store()).unwrap()
 }
 
 fn at_level(level: u32, now_ms: u64) -> BootstrapConfiguration {

@@ -301,7 +301,7 @@ fn lost_branch_of_a_recovery_is_never_mixed_in() {
     let late_ms = world.count(&mut lost, 4);
     assert_fails(world.hits_at(None), "the backup has forked");
     let dropped = format!("{ID}@{START_MS}");
-    crate::internal::discard(&world.repository(), &dropped).unwrap();
+    crate::discard(&world.repository(), &dropped).unwrap();
     let restored = [Some(before_ms), Some(after_ms), None].map(|time_ms| world.hits_at(time_ms).unwrap());
     assert_eq!(restored, [5, 3, 3]);
     assert_fails(world.hits_at(Some(late_ms)), "outside the window");
@@ -446,9 +446,8 @@ fn bug_backup_that_falls_behind_reports_its_age() {
     let state = Mutex::new(copy_of(&machine));
     let source = move || Ok(Checkpoint::of(&lock(&state), START_MS));
     let uploader = crate::Uploader::start(world.settings.clone(), &machine, source).unwrap();
-    let status = |age_ms| {
-        crate::internal::status_at(&uploader, world.settings.upload_interval, START_MS + age_ms).of_leader
-    };
+    let status =
+        |age_ms| crate::status_at(&uploader, world.settings.upload_interval, START_MS + age_ms).of_leader;
     while status(0).is_none_or(|it| it.windows.is_empty()) {
         let (done, flushed) = mpsc::channel();
         uploader.flush(move || done.send(()).unwrap());

@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use super::*;
-use crate::internal::{discard, list, plan_if_exists};
+use crate::{discard, list, plan_if_exists};
 
 const HOUR_MS: i64 = 3_600_000;
 const GROUP: &str = "default/group-1800000000000";
@@ -310,8 +310,7 @@ fn bug_rehearsal_with_the_same_manifest_does_not_replace_the_real_backup() {
     for message in [production.status().fork, rehearsal.status().fork, fork_of(&world, ID).unwrap()] {
         assert!(message.contains("rehearsal (begun later, written until"), "{message}");
     }
-    let verify =
-        crate::internal::verify(&world.repository(), Some(ID), None, &world.path("scratch"), &mut |_| {});
+    let verify = crate::verify(&world.repository(), Some(ID), None, &world.path("scratch"), &mut |_| {});
     assert!(verify.unwrap().1[0].contains(expected));
     assert_fails(restore_if_exists(&mut world, "real"), expected);
     discard(&world.repository(), "rehearsal").unwrap();

@@ -21,7 +21,8 @@ mod sizes;
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -342,7 +343,7 @@ impl World {
     }
 
     fn warnings(&self) -> Vec<String> {
-        crate::internal::verify(&self.repository(), None, None, &self.path("scratch"), &mut |_| {}).unwrap().1
+        crate::verify(&self.repository(), None, None, &self.path("scratch"), &mut |_| {}).unwrap().1
     }
 
     fn verify(&self, time_ms: Option<u64>) -> Result<crate::Verified> {

@@ -68,7 +68,7 @@ fn of_two_groups_that_begin_at_once_one_gives_way() {
 
 fn found(world: &World, group: &str) -> Result<Option<String>> {
     let settings = Settings { id: "next".to_owned(), ..world.settings.clone() };
-    Ok(crate::internal::plan_if_exists(&settings, group, None)?.map(|plan| plan.backup_id))
+    Ok(crate::plan_if_exists(&settings, group, None)?.map(|plan| plan.backup_id))
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn backup_that_cannot_be_read_never_counts_as_none() {
     for file in [world.files("bases"), world.files("log")].concat() {
         fs::rename(&file, world.path("aside")).unwrap();
         assert_fails(found(&world, GROUP), "the backup \"one\" exists, but");
-        let by_id = crate::internal::plan_if_exists(&world.settings, "", Some(ID));
+        let by_id = crate::plan_if_exists(&world.settings, "", Some(ID));
         assert_eq!(by_id.unwrap_err().code(), ErrorCode::Corrupt);
         fs::rename(world.path("aside"), &file).unwrap();
     }

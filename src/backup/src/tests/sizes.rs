@@ -5,7 +5,8 @@ use synod_proto::samples::SeededRandom;
 use super::*;
 use crate::format::messages::Sizes;
 use crate::format::names::{Folder, Kind};
-use crate::read::{catalog, sizes::count};
+use crate::read::catalog;
+use crate::read::sizes::count;
 
 pub(super) fn sizes_of(machine: &Machine) -> (u64, u64) {
     let store = machine.store();

@@ -3,13 +3,14 @@
 use prost::Message as _;
 use synod_replica::machine::Machine;
 use synod_storage::state::{StatePairs, StateSnapshot};
-use synod_types::Result;
-use synod_types::internal::Feature;
+use synod_types::{Feature, Result};
 
 use super::queue;
 use crate::format::messages::{Header, Sizes, Step};
 use crate::format::names::Piece;
-use crate::format::owner::{self, Owner};
+use crate::format::owner::{
+    Owner, {self},
+};
 use crate::format::state::StateFrames;
 
 /// The state of a leader that has all writes that were acknowledged before some time.
@@ -40,7 +41,7 @@ impl Checkpoint {
                 state_bytes: store.bytes(),
                 disk_bytes: store.disk_bytes() + store.payload_bytes(),
             }),
-            epoch: synod_primitives::internal::epoch(store).unwrap_or_default(),
+            epoch: synod_primitives::epoch(store).unwrap_or_default(),
             ..Header::default()
         };
         let partition = configuration.placement.partition.get();
@@ -72,7 +73,7 @@ impl Checkpoint {
         let pairs = if header.packs.is_empty() {
             StatePairs::new(state)
         } else {
-            synod_storage::internal::pairs_without_contents(state)
+            synod_storage::pairs_without_contents(state)
         };
         Ok(std::iter::once(Ok(header.encode_to_vec())).chain(StateFrames::new(pairs)))
     }

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 
 use synod_types::{Error, ErrorCode};
 
-use crate::location::Address;
-use crate::location::Settings;
+use crate::location::{Address, Settings};
 
 pub(super) struct Note {
     path: PathBuf,

@@ -24,7 +24,6 @@ pub(crate) type Reply = Box<dyn FnOnce(Result<CreateBackupResponse>) + Send>;
 
 /// The state of the backup of a replica.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Status {
     /// Set while the replica leads.
     pub of_leader: Option<BackupStatus>,
@@ -32,8 +31,7 @@ pub struct Status {
     pub uploaded_bytes: u64,
     /// The number of failed attempts since the start.
     pub errors: u64,
-    /// Internal: what the leader must propose, because the backup has writes that the group lacks.
-    #[doc(hidden)]
+    /// What the leader must propose, because the backup has writes that the group lacks.
     pub needed_epoch: Option<BeginEpoch>,
 }
 
@@ -63,7 +61,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 pub(super) fn queue_bytes(machine: &Machine) -> usize {
-    synod_replica::buffer_bytes(synod_replica::internal::memory_share(machine), QUEUE_BYTES_MAX)
+    synod_replica::buffer_bytes(synod_replica::memory_share(machine), QUEUE_BYTES_MAX)
 }
 
 impl Shared {

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use futures::stream::{
+    StreamExt as _, TryStreamExt as _, {self},
+};
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
@@ -14,7 +16,9 @@ use super::connect::Connection;
 use super::keys::{Keys, Values};
 use super::operation::{Work, Worker};
 use super::pace::Pace;
-use super::processes::{self, Observed};
+use super::processes::{
+    Observed, {self},
+};
 use super::recorder::Recorder;
 use super::report::{Counts, Rate, Report};
 use super::sessions::Sessions;

@@ -1,6 +1,8 @@
 //! Report of a run, as text, JSON or YAML.
 
-use std::fmt::{self, Display};
+use std::fmt::{
+    Display, {self},
+};
 use std::time::Duration;
 
 use serde::Serialize;

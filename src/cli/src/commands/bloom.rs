@@ -6,7 +6,9 @@ use synod_client::bloom::{Info as FilterInfo, Options};
 
 use super::configure::Configure;
 use super::records::{Added, Contained};
-use super::sketches::{self, Removal};
+use super::sketches::{
+    Removal, {self},
+};
 use super::verbs::{Call, Verbs};
 use super::versions;
 use super::watching::Since;

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use serde::Serialize;
-use synod_client::controller::{self, Role};
+use synod_client::controller::{
+    Role, {self},
+};
 
 use crate::exit::Failure;
 use crate::output::{Printer, Row};

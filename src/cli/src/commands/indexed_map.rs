@@ -5,7 +5,9 @@ use serde::Serialize;
 use synod_client::indexed_map::{Change, Entry as MapEntry, EntryId};
 
 use super::bulk::{Collection, Export, Import};
-use super::collections::{self, Limits, Part};
+use super::collections::{
+    Limits, Part, {self},
+};
 use super::configure::Configure;
 use super::records::{Cleared, Condition, Count};
 use super::removed;

@@ -9,12 +9,16 @@ use synod_proto::keyspace::v1::StateResponse;
 
 use super::bulk::{Collection, Export, Import};
 use super::configure::Configure;
-use super::records::{self, Cleared};
+use super::records::{
+    Cleared, {self},
+};
 use super::removed;
 use super::show::Show;
 use super::verbs::{Call, Verbs};
 use crate::exit::{Exit, Failure};
-use crate::input::{self, ValueArgument};
+use crate::input::{
+    ValueArgument, {self},
+};
 use crate::output::{Encoding, Row, Versioned};
 use crate::stop::Stop;
 

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use serde::Serialize;
 use synod_client::queue::{JobInfo, JobState};
 use synod_client::stream::PendingMessage;

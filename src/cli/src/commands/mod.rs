@@ -179,7 +179,6 @@ commands! {
 
 /// A client command.
 #[derive(clap::Subcommand)]
-#[non_exhaustive]
 #[allow(private_interfaces, missing_docs, reason = "only clap looks inside")]
 pub enum Command {
     #[command(flatten)]

@@ -8,8 +8,7 @@ use synod_client::semaphore::Options;
 
 use super::command_runner::Program;
 use super::configure::Configure;
-use super::lock::events;
-use super::lock::{Acquisition, Status, print_current};
+use super::lock::{Acquisition, Status, events, print_current};
 use super::verbs::{Call, Verbs};
 use super::watching::Since;
 use crate::exit::{Exit, Failure};

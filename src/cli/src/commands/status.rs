@@ -7,10 +7,9 @@ use tokio::time::{Instant, sleep};
 
 use super::description::{Group, PartitionRow, PlacementRow};
 use crate::exit::{Exit, Failure};
-use crate::input;
 use crate::output::Printing;
-use crate::progress;
 use crate::target::Target;
+use crate::{input, progress};
 
 /// Interval between checks whether all groups are ready.
 const INTERVAL: Duration = Duration::from_millis(200);

@@ -1,6 +1,8 @@
 //! `synod top`.
 
-use std::io::{self, IsTerminal as _};
+use std::io::{
+    IsTerminal as _, {self},
+};
 use std::time::Duration;
 
 use indicatif::HumanBytes;

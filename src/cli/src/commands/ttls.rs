@@ -11,7 +11,9 @@ use super::records;
 use super::show::Show;
 use super::verbs::Call;
 use crate::exit::Failure;
-use crate::output::{self, Row};
+use crate::output::{
+    Row, {self},
+};
 
 /// Number of keys in a request, and of requests in progress.
 const KEYS_AT_ONCE: usize = 128;

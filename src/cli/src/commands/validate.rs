@@ -3,8 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use synod_api::v1alpha1::manifest::{self, DOCUMENT_BYTES_MAX, Diagnostic, Manifest, Severity};
-use synod_machines::internal::GroupFile;
+use synod_api::v1alpha1::manifest::{
+    DOCUMENT_BYTES_MAX, Diagnostic, Manifest, Severity, {self},
+};
+use synod_machines::GroupFile;
 
 use crate::exit::{Exit, Failure};
 use crate::output::{Printing, printable_lines};
@@ -95,8 +97,8 @@ impl<'a> From<&'a Diagnostic> for Message<'a> {
 /// Whether a file is for plain machines: it has their fields, and none of a manifest.
 fn is_group_file(path: &Path) -> bool {
     let is_small = path.metadata().is_ok_and(|it| it.is_file() && it.len() <= DOCUMENT_BYTES_MAX as u64);
-    let text = is_small.then(|| synod_machines::internal::read_text(path).ok()).flatten();
-    let fields = text.and_then(|text| synod_api::internal::parse_value(&text).ok());
+    let text = is_small.then(|| synod_machines::read_text(path).ok()).flatten();
+    let fields = text.and_then(|text| synod_api::parse_value(&text).ok());
     let has = |name: &str| fields.as_ref().is_some_and(|fields| fields.get(name).is_some());
     (has("group") || has("nodes")) && !has("apiVersion") && !has("kind")
 }

@@ -11,7 +11,9 @@ use super::verbs::{Call, Verbs};
 use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{TimeToLive, ValueArgument};
-use crate::output::{self, Encoding};
+use crate::output::{
+    Encoding, {self},
+};
 
 /// Read and change values.
 ///

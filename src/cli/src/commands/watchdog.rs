@@ -5,7 +5,9 @@
 //! stops the commands that are left.
 
 use std::collections::HashSet;
-use std::io::{self, PipeWriter, Write as _};
+use std::io::{
+    PipeWriter, Write as _, {self},
+};
 use std::process::Stdio;
 use std::time::Duration;
 

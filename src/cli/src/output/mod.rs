@@ -11,7 +11,9 @@ pub(crate) use text::{
     Encoding, RecordValue, Versioned, duration, excerpt, millis, printable_lines, quoted, time,
 };
 
-use std::io::{self, Write};
+use std::io::{
+    Write, {self},
+};
 
 use serde::Serialize;
 

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use synod_client::{ClientBuilder, Trust, controller};
-use synod_machines::internal::{GroupFile, Machines};
-use synod_machines::{Address, NodeTls, read_tls_dir};
+use synod_machines::{Address, GroupFile, Machines, NodeTls, read_tls_dir};
 
 use super::Target;
 use crate::exit::Failure;

@@ -2,10 +2,9 @@
 //!
 //! Kubernetes replaces the token file before the token expires, so the file is read for each call.
 
-use std::fmt;
-use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::{fmt, fs};
 
 use synod_proto::types::v1::Error as WireError;
 use synod_types::ErrorCode;

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
-use synod_proto::internal::Corked;
+use synod_proto::Corked;
 use synod_types::ErrorCode;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
 use tower::ServiceExt as _;
 
-use crate::connection::controller_tls::{self, ControllerCa};
+use crate::connection::controller_tls::{
+    ControllerCa, {self},
+};
 use crate::connection::runtime::Runtime;
 use crate::connection::trust::Trust;
 use crate::error::{Error, Result};

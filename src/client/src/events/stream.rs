@@ -5,7 +5,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream, SelectAll};
+use futures::stream::{
+    BoxStream, SelectAll, {self},
+};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_types::{ErrorCode, Index, PartitionId, Position};

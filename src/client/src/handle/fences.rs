@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Describe, FenceGuard, Query};
-use synod_transactions::internal::fences::{confirmation, is_latest, questions};
+use synod_transactions::fences::{confirmation, is_latest, questions};
 use synod_types::{Fence, Monotonic};
 
 use crate::error::{Error, Result};

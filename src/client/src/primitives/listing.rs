@@ -5,7 +5,9 @@ use std::pin::Pin;
 use std::task::Poll;
 
 use bytes::Bytes;
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::primitive::v1::scan::Operation as List;
 use synod_types::{PartitionId, Position};

@@ -13,11 +13,15 @@ use synod_proto::set::v1 as wire;
 use synod_proto::set::v1::event::Event as WireChange;
 use synod_types::{Position, Version};
 
-use super::listing::{self, Listed};
+use super::listing::{
+    Listed, {self},
+};
 pub use super::options::TtlOptions as Options;
 use super::span::{Span, wire_limit};
 use super::versions::versioned;
-use super::watch::{self, Watched};
+use super::watch::{
+    Watched, {self},
+};
 use crate::error::Result;
 use crate::events::{Events, Filter};
 use crate::handle::declare::ttl;

@@ -8,7 +8,9 @@ use synod_proto::queue::v1 as queue;
 use synod_proto::stream::v1 as stream;
 use synod_types::ErrorCode;
 
-use crate::clock::{self, millis};
+use crate::clock::{
+    millis, {self},
+};
 use crate::error::Result;
 use crate::handle::Handle;
 

@@ -15,10 +15,9 @@ use synod_types::Error;
 use tokio::time::{Instant, sleep};
 
 use self::sample::{Point, Sample, Size};
-use crate::groups;
-use crate::internal::Source;
 use crate::parameters::Parameters;
 use crate::viewer::Viewer;
+use crate::{Source, groups};
 
 /// Minimum time between samples.
 const INTERVAL: Duration = Duration::from_secs(5);

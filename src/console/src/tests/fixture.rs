@@ -8,9 +8,9 @@ use futures::StreamExt as _;
 use hyper::{Response, StatusCode};
 use serde_json::Value;
 use synod_api::v1alpha1::PartitionGroup;
-use synod_controller::internal::Directory;
 use synod_controller::service::{
-    Access, Catalog, ClientCertificate, GroupKey, Groups, Permission, Resource, Reviews, User, Verb,
+    Access, Catalog, ClientCertificate, Directory, GroupKey, Groups, Permission, Resource, Reviews, User,
+    Verb,
 };
 use synod_harness::http::Request;
 use synod_harness::{Group, Pair, soon};
@@ -23,8 +23,7 @@ use synod_types::{Error, slot_count};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::Console;
-use crate::internal::{Source, new_console};
+use crate::{Console, Source, new_console};
 
 const GROUP: &str = "shop/orders";
 

@@ -5,4 +5,3 @@ mod fixture;
 mod groups;
 mod pages;
 mod reads;
-mod released;

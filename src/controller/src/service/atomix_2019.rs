@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
-use synod_api::v1alpha1::manifest::{self, Object};
+use synod_api::v1alpha1::manifest::{
+    Object, {self},
+};
 use synod_proto::atomix_2019::controller::controller_service_server::{
     ControllerService, ControllerServiceServer,
 };
@@ -234,7 +236,7 @@ mod tests {
         let late = LateSpec { partitions: 5, partition_size: 2, protocol };
         for spec in [[early.encode_to_vec(), vec![0x32, 0x00]].concat(), late.encode_to_vec()] {
             let spec = new_group("shop", "orders", Size::of(&spec).unwrap()).unwrap().spec;
-            assert_eq!((spec.protocol.protocol, spec.replicas), (synod_api::ProtocolType::Log, 2));
+            assert_eq!((spec.protocol.protocol, spec.replicas), (synod_api::v1alpha1::ProtocolType::Log, 2));
         }
     }
 

@@ -4,9 +4,9 @@ use synod_proto::admin::v1::UnfitCause;
 use synod_proto::controller::v1 as wire;
 use synod_types::MemberId;
 
-use crate::internal::backup::Progress;
-use crate::internal::decide::status::append;
-use crate::internal::membership::{
+use crate::backup::Progress;
+use crate::decide::status::append;
+use crate::membership::{
     Action, CAUGHT_UP_ENTRIES, Member, Node, Observation, Replica, Role, Running, Step, state_difference,
 };
 use crate::message::{Problem, summarize};
@@ -235,11 +235,11 @@ fn role(running: &Running, leader: Option<&Running>) -> wire::Role {
 
 #[cfg(test)]
 mod tests {
-    use synod_proto::internal::restore_progress;
+    use synod_proto::restore_progress;
     use synod_types::Term;
 
     use super::*;
-    use crate::internal::membership::scenario;
+    use crate::membership::scenario;
 
     #[test]
     fn restore_is_that_of_a_failed_partition_or_of_the_slowest_also_for_older_releases() {

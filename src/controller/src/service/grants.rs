@@ -9,8 +9,7 @@ use std::time::{Duration, SystemTime};
 use synod_grants::Signer;
 use synod_proto::access::v1::{ApplicationGrant, Grant};
 use synod_proto::controller::v1::GetGrantResponse;
-use synod_types::internal::EtcdPermission;
-use synod_types::{AccessLevel, Application, Error, ErrorCode, PrimitiveKind};
+use synod_types::{AccessLevel, Application, Error, ErrorCode, EtcdPermission, PrimitiveKind};
 
 use super::access::{Caller, Permission, Resource, Verb};
 use super::catalog::GroupKey;

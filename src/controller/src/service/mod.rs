@@ -35,17 +35,16 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-pub use access::TtlCache;
-pub use access::{Access, Permission, Resource, Reviews, User, Verb};
+pub use access::{Access, Permission, Resource, Reviews, TtlCache, User, Verb};
 pub use atomix_2019::Atomix2019Controller;
 pub use catalog::{Catalog, GroupKey, Groups};
 pub use grpc::ControllerService;
 pub use options::options_of;
 pub use primitives::{
-    PrimitiveKey, create_primitive, delete_primitive, first_primitives, is_etcd_auth_enabled,
+    PrimitiveKey, create_primitive, delete_primitive, first_parts, first_primitives, is_etcd_auth_enabled,
 };
 pub use server::{grpc_server, serve};
 
 pub use crate::channel::ClientCertificate;
-#[expect(deprecated)]
-pub use crate::released::service::{Directory, GroupView, PartitionView};
+pub use describe::{GroupView, PartitionView};
+pub use directory::Directory;

@@ -1,8 +1,9 @@
 //! The options of primitives, from their specs.
 
-use synod_api::{EvictionPolicy, EvictionSpec, StreamOptions, StreamRetention};
+use synod_api::v1alpha1::{EvictionPolicy, EvictionSpec, StreamOptions, StreamRetention};
+use synod_proto::primitive::v1::eviction::Policy;
 use synod_proto::primitive::v1::options::OfType;
-use synod_proto::primitive::v1::{CollectionOptions, Eviction, Options, TtlOptions, eviction::Policy};
+use synod_proto::primitive::v1::{CollectionOptions, Eviction, Options, TtlOptions};
 use synod_proto::{
     bloom, count_min, hash, hyperloglog, keyspace, map, queue, semaphore, stream, t_digest, top_k,
 };
@@ -29,7 +30,7 @@ pub fn options_of(primitive: &synod_api::Primitive) -> Option<Options> {
             OfType::CountMin(count_min::v1::Options { width: options.width, depth: options.depth })
         }),
         spec.top_k.map(|options| {
-            let synod_api::TopKOptions { k, width, depth, decay_percent } = options;
+            let synod_api::v1alpha1::TopKOptions { k, width, depth, decay_percent } = options;
             OfType::TopK(top_k::v1::Options { k, width: width.unwrap_or(0), depth, decay_percent })
         }),
         spec.t_digest
@@ -42,7 +43,7 @@ pub fn options_of(primitive: &synod_api::Primitive) -> Option<Options> {
             .map(|options| OfType::Hyperloglog(hyperloglog::v1::Options { precision: options.precision })),
         spec.list.map(|it| OfType::List(collection(it.max_len, it.default_ttl_ms))),
         spec.objects.map(|it| OfType::Objects(collection(it.max_len, it.default_ttl_ms))),
-        spec.queue.map(|synod_api::QueueOptions { max_len, default_ttl_ms, max_deliveries }| {
+        spec.queue.map(|synod_api::v1alpha1::QueueOptions { max_len, default_ttl_ms, max_deliveries }| {
             OfType::Queue(queue::v1::Options {
                 max_len,
                 default_ttl_ms,

@@ -18,9 +18,9 @@ use synod_proto::primitive::v1::{
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{ClientFrame, Consistency, Hello, Propose, Query, Request, reply, request};
 use synod_proto::types::v1 as wire;
-use synod_types::internal::EtcdPermission;
 use synod_types::{
-    DEFAULT_APPLICATION, Error, ErrorCode, PartitionId, PrimitiveId, PrimitiveKind, Slot, SlotTable,
+    DEFAULT_APPLICATION, Error, ErrorCode, EtcdPermission, PartitionId, PrimitiveId, PrimitiveKind, Slot,
+    SlotTable,
 };
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -403,7 +403,7 @@ async fn ask(
     let frames = futures::stream::once(async { frame }).chain(no_more);
     let mut client = SessionClient::new(endpoint.connect_lazy());
     let mut request = synod_proto::session_stream(frames);
-    synod_proto::internal::limit_etcd_permission(request.metadata_mut(), etcd);
+    synod_proto::limit_etcd_permission(request.metadata_mut(), etcd);
     let responses = client.stream(request).await.map_err(|status| {
         // Only errors of the connection have a source.
         std::error::Error::source(&status)

@@ -22,7 +22,7 @@ use tonic::transport::{Channel, Server};
 use tonic::{Status, Streaming};
 
 use super::{Access, Catalog, ControllerService, Groups};
-use crate::internal::Directory;
+use crate::service::Directory;
 
 struct List(Catalog);
 

@@ -2,7 +2,9 @@
 //!
 //! The first pages describe the whole file. So write it twice: first to nowhere, which gives its [`Layout`].
 
-use std::io::{self, Write};
+use std::io::{
+    Write, {self},
+};
 
 use bytes::BufMut as _;
 

@@ -29,7 +29,7 @@ async fn add(call: &mut Call, delta: i64) -> Result<Response<synod::IncrementRes
     }
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl CounterService for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Result<Response<CreateResponse>, Status> {
         let (call, _) = self.query(request).await?;

@@ -8,7 +8,9 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream, StreamExt as _};
+use futures::stream::{
+    BoxStream, StreamExt as _, {self},
+};
 use synod_node::UnaryService;
 use synod_proto::atomix_2019::headers::ResponseHeader;
 use synod_proto::{election, map, set, stream as log, value};

@@ -4,8 +4,7 @@
 
 use std::time::Duration;
 
-use futures::StreamExt as _;
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use synod_proto::atomix_2019::headers::{Name, RequestHeader};
 use synod_proto::atomix_2019::log::log_service_server::LogService;
 use synod_proto::atomix_2019::log::*;
@@ -113,7 +112,7 @@ fn record(message: synod::Message) -> Result<ConsumeResponse, Status> {
     Ok(ConsumeResponse { offset: sequence, timestamp: time_ms, value: payload })
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl LogService for Gateway {
     async fn produce(
         &self,

@@ -1,8 +1,7 @@
 //! The service `MapService`.
 
 use bytes::Bytes;
-use futures::StreamExt as _;
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use synod_proto::atomix_2019::headers::ResponseHeader;
 use synod_proto::atomix_2019::map::map_service_server::MapService;
 use synod_proto::atomix_2019::map::*;

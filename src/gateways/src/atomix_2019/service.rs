@@ -3,7 +3,7 @@
 /// Implements a service whose clients have sessions. The other methods follow.
 macro_rules! service {
     ($Service:ident for $Kind:ident; $($methods:tt)+) => {
-        #[synod_proto::internal::service]
+        #[synod_proto::service]
         impl $Service for $crate::atomix_2019::session::Gateway {
             async fn create(
                 &self,

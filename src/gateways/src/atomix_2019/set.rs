@@ -1,7 +1,6 @@
 //! The service `SetService`.
 
-use futures::StreamExt as _;
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use synod_proto::atomix_2019::headers::ResponseHeader;
 use synod_proto::atomix_2019::set::set_service_server::SetService;
 use synod_proto::atomix_2019::set::*;

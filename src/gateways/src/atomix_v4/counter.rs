@@ -19,7 +19,7 @@ impl Gateway {
     }
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Counter for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         Counters::create(self, request).await

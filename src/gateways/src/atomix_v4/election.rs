@@ -17,7 +17,9 @@ use super::errors::status;
 use super::ownership::Caller;
 use super::streams::Responses;
 use super::{Answer, Gateway};
-use crate::atomix::terms::{self, LastTerm};
+use crate::atomix::terms::{
+    LastTerm, {self},
+};
 
 /// The entry of an election in the map of terms.
 struct StoredTerm {
@@ -83,7 +85,7 @@ impl Gateway {
     }
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl LeaderElections for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         let caller = self.caller(&request)?;
@@ -116,7 +118,7 @@ macro_rules! changes {
     }};
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl LeaderElection for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         LeaderElections::create(self, request).await

@@ -78,7 +78,7 @@ impl Gateway {
     }
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Locks for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         let caller = self.caller(&request)?;
@@ -105,7 +105,7 @@ impl Locks for Gateway {
     }
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Lock for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         Locks::create(self, request).await

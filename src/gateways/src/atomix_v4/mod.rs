@@ -112,7 +112,7 @@ impl Gateway {
 /// use it.
 macro_rules! open_and_close {
     ($Service:ident, $Kind:ident, $read:expr) => {
-        #[synod_proto::internal::service]
+        #[synod_proto::service]
         impl $Service for $crate::atomix_v4::Gateway {
             async fn create(
                 &self,

@@ -139,7 +139,7 @@ impl Gateway {
     }
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl MultiMap for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         MultiMaps::create(self, request).await

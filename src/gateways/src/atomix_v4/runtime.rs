@@ -34,7 +34,7 @@ fn not_connected() -> Status {
     Status::not_found("the store is not connected")
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Runtime for Gateway {
     async fn program(&self, _: Request<ProgramRequest>) -> Answer<ProgramResponse> {
         if std::mem::replace(&mut self.stores.0.lock().has_routes, true) {

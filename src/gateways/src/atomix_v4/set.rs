@@ -49,7 +49,7 @@ impl Gateway {
     }
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Set for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         Sets::create(self, request).await

@@ -1,6 +1,8 @@
 //! Streams of changes and entries.
 
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use futures::{Stream, StreamExt as _};
 use synod_client::{Event, EventStream, Result};
 use tonic::{Code, Response, Status};

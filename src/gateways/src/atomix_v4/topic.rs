@@ -88,7 +88,7 @@ impl Subscriber {
     }
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Topic for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         Topics::create(self, request).await

@@ -104,7 +104,7 @@ impl Caller {
 /// Implements calls that change something and return only a header.
 macro_rules! service {
     ($($name:ident: $Request:ident -> $Response:ident = $Change:ident,)* { $($other:tt)* }) => {
-        #[synod_proto::internal::service]
+        #[synod_proto::service]
         impl Auth for Gateway {
             $(async fn $name(&self, request: Request<$Request>) -> Result<Response<$Response>, Status> {
                 let caller = self.caller(&request)?;

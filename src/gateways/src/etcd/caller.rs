@@ -8,8 +8,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use prost::Message;
-use synod_node::internal::Chunks;
-use synod_node::{Primitive, Primitives};
+use synod_node::{Chunks, Primitive, Primitives};
 use synod_proto::etcd::etcdserverpb::request_op::Request as KeyOperation;
 use synod_proto::etcd::etcdserverpb::response_op::Response as Answer;
 use synod_proto::etcd::etcdserverpb::{RequestOp, ResponseHeader, TxnRequest, TxnResponse};
@@ -25,7 +24,9 @@ use super::Settings;
 use super::calls::Calls;
 use super::errors::{awaiting_import, etcd, status};
 use super::feed::Feed;
-use super::identity::{self, Credentials, TokenKey, rare_header};
+use super::identity::{
+    Credentials, TokenKey, rare_header, {self},
+};
 use super::life::Gate;
 use super::snapshot::Snapshots;
 use super::watch_memory::WatchMemory;
@@ -120,7 +121,7 @@ impl Gateway {
         let requires_leader = rare_header(metadata, "hasleader").is_some_and(|value| value == "true");
         let credentials = Credentials::of(request, self.keyspace()?, &self.token_key);
         if matches!(credentials, Credentials::Token(_)) {
-            synod_node::internal::note_etcd_user(request.extensions(), || credentials.identity().user);
+            synod_node::note_etcd_user(request.extensions(), || credentials.identity().user);
         }
         Ok(Caller {
             keyspace,

@@ -52,7 +52,7 @@ impl Gateway {
     }
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Cluster for Gateway {
     async fn member_list(
         &self,

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use synod_proto::etcd::etcdserverpb::request_op::Request as Operation;
 use synod_proto::etcd::etcdserverpb::{PutRequest, TxnRequest, TxnResponse};
 use synod_proto::etcd::v3electionpb::election_server::Election;
@@ -57,7 +59,7 @@ impl Observer {
 /// The service, which needs a shared gateway for its streams.
 pub(super) struct Elections(pub(super) Arc<Gateway>);
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Election for Elections {
     async fn campaign(
         &self,

@@ -1,7 +1,6 @@
 //! The errors of etcd. Clients compare the messages, so they are exact.
 
-use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode};
+use synod_types::{Error, ErrorCode, Reason};
 use tonic::{Code, Status};
 
 const TIMED_OUT: &str = "request timed out";

@@ -7,8 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use synod_node::Primitive;
-use synod_node::internal::read_whole_revisions;
+use synod_node::{Primitive, read_whole_revisions};
 use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
 use synod_proto::primitive::v1::query::Operation;
 use synod_types::{Error, ErrorCode, Index};

@@ -13,7 +13,9 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use synod_types::shortened;
 use tonic::Status;
 
-use super::json::{self, failure};
+use super::json::{
+    failure, {self},
+};
 use super::{host, http};
 
 /// The response for an unknown path outside the JSON gateway.

@@ -14,14 +14,16 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use axum::{Extension, Router};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use futures::{StreamExt as _, TryStreamExt as _};
 use http_body_util::BodyExt as _;
 use prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
-use synod_node::internal::Finite;
+use synod_node::Finite;
 use synod_proto::ETCD_DESCRIPTORS;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};

@@ -183,7 +183,7 @@ pub(super) fn reserved<R>(response: R, unread: Option<Unread>) -> Response<R> {
     response
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Kv for Gateway {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let caller = self.caller(&request)?;

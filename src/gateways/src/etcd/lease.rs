@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::etcd::etcdserverpb::lease_server::Lease;
 use synod_proto::etcd::etcdserverpb::*;
@@ -94,7 +96,7 @@ impl Caller {
     }
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Lease for Gateway {
     async fn lease_grant(
         &self,

@@ -14,8 +14,7 @@ use synod_proto::keyspace::v1::state_response::State as Stored;
 use synod_proto::keyspace::v1::{ImportRequest, ImportResponse, StateRequest, StateResponse};
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
-use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode, Index};
+use synod_types::{Error, ErrorCode, Index, Reason};
 use tokio::time::{sleep, timeout};
 
 use super::caller::Gateway;

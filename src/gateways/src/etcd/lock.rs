@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 use super::caller::Gateway;
 use super::queue::{deletion, raw};
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Lock for Gateway {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let caller = self.caller(&request)?;

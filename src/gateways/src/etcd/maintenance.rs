@@ -10,8 +10,7 @@ use synod_proto::keyspace::v1 as keyspace;
 use synod_proto::keyspace::v1::check_identity_request::Requirement;
 use synod_proto::primitive::v1::query::Operation;
 use synod_proto::types::v1::MemberRole;
-use synod_types::Index;
-use synod_types::internal::Reason;
+use synod_types::{Index, Reason};
 use tonic::{Code, Request, Response, Status};
 
 use super::VERSION;
@@ -53,7 +52,7 @@ impl Caller {
     }
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Maintenance for Gateway {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         // Works without a leader, so that the problem can be found.

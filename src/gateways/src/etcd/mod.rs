@@ -97,7 +97,6 @@ pub struct Options {
 
 /// How a node serves it. The defaults are those of etcd, except that no web page can send requests.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Settings {
     /// The certificates of the port, as for [`Node::add_tls_gateway`]. A node with TLS uses them only if `access` is set.
     pub tls_dir: Option<PathBuf>,
@@ -108,30 +107,22 @@ pub struct Settings {
     pub allowed_origins: Vec<String>,
     /// Who can use this port. `None` follows the port for clients. Restricted access requires TLS; with `tls_dir`, it admits
     /// every certificate of that CA.
-    #[doc(hidden)]
     pub access: Option<ClientAccess>,
     /// Do not use the certificates of the node. Requires open access.
-    #[doc(hidden)]
     pub plain_text: bool,
     /// The client URLs of each member, in which `{node}` stands for its name. Without any, they follow from its address.
-    #[doc(hidden)]
     pub advertise_urls: Vec<String>,
     /// Clients can list the members without a user.
-    #[doc(hidden)]
     pub public_member_list: bool,
     /// Reject all calls until the keyspace has been imported.
-    #[doc(hidden)]
     pub await_import: bool,
     /// Where the revisions of a new keyspace start.
-    #[doc(hidden)]
     pub first_revision: FirstRevision,
     /// If the address is in use, or a move from etcd is in progress, bind it when it is free and the keyspace is served.
-    #[doc(hidden)]
     pub binds_late: bool,
 }
 
 /// Where the revisions of a new keyspace start.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FirstRevision {
     /// As in etcd.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use synod_node::internal::set_gateway_notice;
+use synod_node::set_gateway_notice;
 use synod_proto::keyspace::v1::r#move::Stage;
 
 use super::FirstRevision;

@@ -14,7 +14,9 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::StreamExt as _;
 use http_body_util::BodyExt as _;
 use prost::Message as _;
-use prost::encoding::{self, WireType};
+use prost::encoding::{
+    WireType, {self},
+};
 use synod_proto::etcd::etcdserverpb::WatchResponse;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;

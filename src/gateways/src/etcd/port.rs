@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use synod_node::internal::{GatewayPort, LateBind, PortTls, describe_etcd_port};
+use synod_node::{GatewayPort, LateBind, PortTls, describe_etcd_port};
 use synod_proto::group::v1::EtcdPort;
 use synod_proto::keyspace::v1::state_response::State as Stored;
 use synod_proto::keyspace::v1::{StateRequest, StateResponse};

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt as _;
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use prost::Message as _;
-use synod_node::Unread;
-use synod_node::internal::Chunks;
+use synod_node::{Chunks, Unread};
 use synod_proto::etcd::etcdserverpb::RangeResponse;
 use synod_proto::keyspace::v1::ReadChunk;
 use synod_proto::primitive::v1::scan::Operation;

@@ -9,7 +9,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
-use synod_node::internal::Shortcut;
+use synod_node::Shortcut;
 use synod_proto::etcd::etcdserverpb::kv_server::Kv;
 use tonic::Status;
 use tower::{Service as _, service_fn};

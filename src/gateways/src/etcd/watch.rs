@@ -13,7 +13,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use futures::StreamExt as _;
-use synod_node::internal::read_whole_revisions;
+use synod_node::read_whole_revisions;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
 use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 use rustix::fs::{StatVfs, statvfs};
-use synod_types::internal::space::Measurement;
+use synod_types::space::Measurement;
 
 /// Number of files that the disk must be able to create.
 const INODES_FREE: u64 = 16;

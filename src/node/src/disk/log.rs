@@ -4,8 +4,10 @@
 //! its only thread.
 
 use synod_protocol::{Entry, EntryKind, Persist, Token};
-use synod_storage::internal::LogSpace;
-use synod_storage::wal::{self, Batch, Preparation, SnapshotMark, Wal, WalError};
+use synod_storage::LogSpace;
+use synod_storage::wal::{
+    Batch, Preparation, SnapshotMark, Wal, WalError, {self},
+};
 use synod_types::{LogIndex, MemberId, Term};
 
 /// A request to the log.
@@ -120,7 +122,6 @@ impl LogWriter {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl LogWriter {
     /// The log, for a journal.
     pub const fn wal_mut(&mut self) -> &mut Wal {

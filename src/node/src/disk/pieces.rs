@@ -3,11 +3,11 @@
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use synod_primitives::internal::{piece_from_wire, piece_to_wire};
+use synod_primitives::{piece_from_wire, piece_to_wire};
 use synod_proto::peer::v1::peer_client::PeerClient;
 use synod_proto::peer::v1::{Message, ReadPiecesRequest, ReadPiecesResponse, WantedPiece};
-use synod_replica::internal::{Copies, Input, PIECES_BYTES_MAX};
-use synod_storage::internal::Piece;
+use synod_replica::{Copies, Input, PIECES_BYTES_MAX};
+use synod_storage::Piece;
 use synod_storage::state::ChunkId;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 use tonic::transport::Channel;

@@ -13,8 +13,8 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use synod_storage::disk::Disk;
-use synod_storage::internal::{Journal, JournalSizes, needs_replay};
 use synod_storage::wal::WalError;
+use synod_storage::{Journal, JournalSizes, needs_replay};
 use synod_types::Random as _;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};

@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 
 use synod_proto::peer::v1::{Message, OfferFilesRequest, SnapshotChunk};
 use synod_protocol::SnapshotMetadata;
-use synod_replica::internal::Input;
-use synod_replica::{DamagedFile, SnapshotJob, wire};
+use synod_replica::{DamagedFile, Input, SnapshotJob, wire};
 use synod_storage::snapshot::{SnapshotId, SnapshotReader};
 use synod_storage::state::ChunkId;
 use synod_types::{Error, ErrorCode, MemberId};
@@ -18,7 +17,9 @@ use crate::disk::replica_dir::{ReplicaDir, ReplicaDirError};
 use crate::host::driver::{DriverContext, Mail};
 use crate::host::inbox::Inbox;
 use crate::net::dialer::reason;
-use crate::net::peers::{self, Address, Peers};
+use crate::net::peers::{
+    Address, Peers, {self},
+};
 use crate::telemetry::metrics::SnapshotOperation;
 
 const CHUNK_BYTES: u32 = 512 << 10;

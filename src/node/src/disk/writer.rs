@@ -3,15 +3,19 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{self, Receiver, Sender};
-use std::thread::{self, JoinHandle};
+use std::sync::mpsc::{
+    Receiver, Sender, {self},
+};
+use std::thread::{
+    JoinHandle, {self},
+};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use synod_protocol::Token;
-use synod_replica::internal::Input;
-use synod_storage::internal::{Invitation, LogSpace};
+use synod_replica::Input;
 use synod_storage::wal::{Wal, WalError};
+use synod_storage::{Invitation, LogSpace};
 
 use crate::disk::log::{LogWriter, Write};
 use crate::disk::replica_dir::ReplicaDirError;

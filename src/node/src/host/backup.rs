@@ -10,11 +10,9 @@ use synod_proto::admin::v1::{BackupStatus, CreateBackupResponse, ExportBackupRes
 use synod_proto::log::v1::proposal;
 use synod_proto::session::v1::{KeepAlive, Request, reply, request};
 use synod_protocol::{Leadership, Role};
-use synod_replica::internal::{Input, Replica};
 use synod_replica::machine::AppliedEntry;
-use synod_replica::{ClientId, Tag};
-use synod_types::internal::Reason;
-use synod_types::{Clock as _, Error, ErrorCode, LogIndex, Monotonic, Term};
+use synod_replica::{ClientId, Input, Replica, Tag};
+use synod_types::{Clock as _, Error, ErrorCode, LogIndex, Monotonic, Reason, Term};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -222,7 +220,7 @@ impl Backups {
 
     fn status(&self, replica: &Replica) -> Status {
         let Some((uploader, _)) = &self.continuous else { return Status::default() };
-        let mut status = synod_backup::internal::status_at(uploader, self.upload_interval, now_ms(replica));
+        let mut status = synod_backup::status_at(uploader, self.upload_interval, now_ms(replica));
         status.of_leader.take_if(|_| replica.leadership().role != Role::Leader);
         if let Some(failing) = status.of_leader.as_mut().filter(|it| !it.problem.is_empty())
             && let Err(loss) = check_nothing_lost(replica)
@@ -246,7 +244,7 @@ impl Backups {
         let status = self.status(replica);
         if let Some((uploader, metrics)) = &mut self.continuous {
             uploader.follow_limits(replica.machine());
-            synod_backup::internal::follow_volume(uploader, spare_bytes);
+            synod_backup::follow_volume(uploader, spare_bytes);
             metrics.observe(status);
         }
         self.exports.retain(|export| !export.has_ended());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use synod_replica::internal::{BalanceView, Balancer, Offer, Replica};
+use synod_replica::{BalanceView, Balancer, Offer, Replica};
 use synod_types::{Clock as _, ErrorCode};
 
 use super::Host;

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use synod_replica::DamagedFile;
-use synod_replica::internal::Input;
+use synod_replica::{DamagedFile, Input};
 use synod_storage::identity::{Identity, Stage};
 use synod_types::{Error, ErrorCode, Random as _};
 use tokio::sync::oneshot;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use prost::Message as _;
 use synod_proto::peer::v1::Message;
 use synod_protocol::Message as ReplicaMessage;
-use synod_replica::internal::FitnessReport;
-use synod_replica::wire;
+use synod_replica::{FitnessReport, wire};
 use synod_types::{Error, ErrorCode};
 
 use super::{Host, group_hash};

@@ -8,19 +8,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use synod_primitives::UnfinishedTransaction;
-use synod_primitives::internal::epoch;
+use synod_primitives::{UnfinishedTransaction, epoch};
 use synod_proto::log::v1::proposal;
 use synod_proto::session::v1::{Delivery, Reply, Request, reply};
 use synod_proto::types::v1::{Member, MemberRole};
 use synod_protocol::{Leadership, Message, Persist, Role};
-use synod_replica::internal::{Effect, FitnessReport, Input, Replica, Unfit, memory_share};
-use synod_replica::{ClientId, DamagedFile, Status, Tag, wire};
-use synod_storage::internal::Piece;
-use synod_types::internal::space::{Space, Volume};
-use synod_types::internal::{EtcdPermission, Feature};
+use synod_replica::{
+    ClientId, DamagedFile, Effect, FitnessReport, Input, Replica, Status, Tag, Unfit, memory_share, wire,
+};
+use synod_storage::Piece;
+use synod_types::space::{Space, Volume};
 use synod_types::{
-    Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure, Term,
+    Clock as _, Error, ErrorCode, EtcdPermission, Feature, Index, LogIndex, MemberId, Monotonic,
+    REDUCE_STATE, StatePressure, Term,
 };
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
@@ -29,7 +29,9 @@ use crate::disk::log::Write;
 use crate::disk::replica_dir::{ReplicaDir, set_space_short};
 use crate::disk::snapshots;
 use crate::disk::writer::Writer;
-use crate::host::backup::{self, BackupMail, Backups};
+use crate::host::backup::{
+    BackupMail, Backups, {self},
+};
 use crate::host::inbox::Inbox;
 use crate::host::space::Share;
 use crate::memory::buffers::Buffers;
@@ -81,7 +83,7 @@ pub(crate) enum Mail {
     /// A request from an operator to discard the next lost pieces.
     DiscardLost(oneshot::Sender<Result<u64, Error>>),
     /// A request from an operator to swap a voter with a learner.
-    Swap(synod_protocol::internal::Swap, oneshot::Sender<Result<u64, Error>>),
+    Swap(synod_protocol::Swap, oneshot::Sender<Result<u64, Error>>),
     /// An offer of the leadership to a member. The answer is [`ErrorCode::Conflict`] if clients would notice the transfer.
     HandOver(MemberId, oneshot::Sender<Result<u64, Error>>),
     /// A short read of the core. Only an input can change it.
@@ -475,7 +477,7 @@ impl Worker {
                 Effect::Reply { client, tag, index, mut body } => {
                     if let reply::Body::Error(error) = &mut body {
                         self.context.metrics.error(error.code);
-                        if let Some(message) = synod_types::internal::advise_certificate(&error.message) {
+                        if let Some(message) = synod_types::advise_certificate(&error.message) {
                             error.message = message;
                         }
                     }
@@ -664,11 +666,10 @@ impl Worker {
         if now >= self.next_count {
             self.next_count = now + COUNT_INTERVAL;
             let status = self.replica.status();
-            let message_limit = synod_primitives::internal::message_limit(self.replica.machine().store());
+            let message_limit = synod_primitives::message_limit(self.replica.machine().store());
             let shared_bytes = status.state_bytes + self.replica.neighbor_state_bytes();
             metrics.observe_counts(&status, shared_bytes, message_limit.ok().flatten());
-            let application_limit =
-                synod_primitives::internal::application_limit(self.replica.machine().store());
+            let application_limit = synod_primitives::application_limit(self.replica.machine().store());
             metrics.application_limit(application_limit.unwrap_or(0));
             let spare_bytes = volume.map_or(u64::MAX, |it| it.free_bytes.saturating_sub(it.reserve_bytes));
             self.backups.measure(&mut self.replica, spare_bytes);

@@ -35,11 +35,10 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use synod_proto::admin::v1::StoredReplica;
 use synod_protocol::{Protocol, Start};
-use synod_replica::internal::Replica;
-use synod_replica::{BootstrapConfiguration, ClientId};
+use synod_replica::{BootstrapConfiguration, ClientId, Replica};
 use synod_storage::disk::Disk;
 use synod_storage::identity::{Identity, Stage};
-use synod_types::internal::space::SET_SEGMENT_BYTES;
+use synod_types::space::SET_SEGMENT_BYTES;
 use synod_types::{
     Clock as _, Error, ErrorCode, Limits, MemberId, REQUEST_BYTES_MAX, SlotTable, check_label, shortened,
 };

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use synod_protocol::Role;
-use synod_replica::internal::Unfit;
+use synod_replica::Unfit;
 
 use super::Host;
 use super::handle::{ReplicaHandle, ReplicaStatus};

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
-use synod_storage::internal::Piece;
+use synod_storage::Piece;
 use synod_types::{Error, ErrorCode};
 
 use super::Host;

@@ -1,4 +1,4 @@
-//! Runs the rounds in which a replica [repairs](synod_replica::internal::Damage) damaged values from the other members, and discards those
+//! Runs the rounds in which a replica [repairs](synod_replica::Damage) damaged values from the other members, and discards those
 //! that are lost.
 
 use std::collections::BTreeMap;
@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use synod_proto::admin::v1::DiscardLostResponse;
 use synod_proto::types::v1::Member;
 use synod_protocol::Role;
-use synod_replica::internal::{Copies, Input, RepairHost, RepairReport, Replica};
-use synod_storage::internal::Piece;
+use synod_replica::{Copies, Input, RepairHost, RepairReport, Replica};
+use synod_storage::Piece;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 
 use super::Host;

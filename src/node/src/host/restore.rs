@@ -49,7 +49,7 @@ impl Host {
         }
         let message = "the node has no backup destination: start it with --backup-url";
         let settings = self.config.backup.as_ref().ok_or_else(|| Error::new(ErrorCode::Invalid, message))?;
-        synod_backup::internal::plan_if_exists(settings, &request.group, id)
+        synod_backup::plan_if_exists(settings, &request.group, id)
     }
 
     /// Starts the restore of a replica, or reports how it goes.

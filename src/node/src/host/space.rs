@@ -1,12 +1,13 @@
 //! Connects the [`Account`] of a node with its disk and its replicas.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use synod_types::StatePressure;
-use synod_types::internal::space::{Account, Allowance, Claim, FREE_VOLUME, Logs, Volume};
+use synod_types::space::{Account, Allowance, Claim, FREE_VOLUME, Logs, Volume};
 
 use super::Host;
 use crate::config::{Config, Hosting};

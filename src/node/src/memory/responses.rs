@@ -96,7 +96,6 @@ impl Unread {
     }
 
     /// Reserves a part of the same response that is freed on its own. The response was admitted, so no limit applies.
-    #[doc(hidden)]
     #[must_use]
     pub fn beside(&self, bytes: usize) -> Self {
         let reservation = self.0.first().map(|part| {

@@ -7,9 +7,13 @@
 use std::convert::Infallible;
 
 use axum::body::{Body, BodyDataStream};
-use axum::http::{self, HeaderMap, HeaderValue, header};
+use axum::http::{
+    HeaderMap, HeaderValue, header, {self},
+};
 use bytes::{Buf as _, BufMut as _, Bytes};
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use futures::{Stream, StreamExt as _};
 use http_body::Frame;
 use http_body_util::StreamBody;

@@ -24,7 +24,9 @@ use crate::config::ListenError;
 use crate::memory::requests;
 use crate::net::accept::connection_limit;
 use crate::net::gateway_server;
-use crate::net::tls::{self, ETCD, Port, Tls};
+use crate::net::tls::{
+    ETCD, Port, Tls, {self},
+};
 use crate::service::access::{Authenticator, ClientAccess};
 use crate::service::etcd_probe::Admission;
 use crate::service::{GatewayRoutes, Primitives};
@@ -202,7 +204,6 @@ impl Node {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl Node {
     /// The primitives of the group, for a gateway.
     pub fn primitives(&self) -> Primitives {

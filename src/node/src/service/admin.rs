@@ -23,16 +23,15 @@ use synod_proto::log::v1::BeginEpoch;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::types::v1::{Limits as WireLimits, MemberRole};
 use synod_protocol as protocol;
-use synod_protocol::internal::Swap;
-use synod_replica::internal::Input;
+use synod_protocol::Swap;
 use synod_replica::machine::check_member;
 use synod_replica::{
-    Admin as Command, BootstrapConfiguration, Configuration, FIRST_LEVEL, Status as CoreStatus,
+    Admin as Command, BootstrapConfiguration, Configuration, FIRST_LEVEL, Input, Status as CoreStatus,
 };
-use synod_types::internal::space::Volume;
-use synod_types::internal::{EtcdPermission, Feature};
+use synod_types::space::Volume;
 use synod_types::{
-    Error, ErrorCode, FeatureLevel, Limits, LogIndex, LogTime, MemberId, PartitionId, SlotTable, Term,
+    Error, ErrorCode, EtcdPermission, Feature, FeatureLevel, Limits, LogIndex, LogTime, MemberId,
+    PartitionId, SlotTable, Term,
 };
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -44,7 +43,9 @@ use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running};
 use crate::host::{Host, backup};
 use crate::net::tls::{Peer, PeerCertificate, PeerIdentity, Tls};
 use crate::service::access::Authenticator;
-use crate::service::access::revocations::{self, Revocations};
+use crate::service::access::revocations::{
+    Revocations, {self},
+};
 use crate::service::status;
 use crate::telemetry::audit::calls::Notes;
 
@@ -63,7 +64,7 @@ pub(crate) struct AdminService {
     pub(crate) revocations: Arc<Revocations>,
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Admin for AdminService {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let administrator = PeerIdentity::of(&request);
@@ -487,12 +488,11 @@ async fn describe(handle: &ReplicaHandle) -> Replica {
 }
 
 /// Adds all that the core of a running replica knows to `base`.
-fn inspect(core: &synod_replica::internal::Replica, base: Replica) -> Replica {
+fn inspect(core: &synod_replica::Replica, base: Replica) -> Replica {
     let status = core.status();
     let message_bytes =
-        synod_primitives::internal::message_limit(core.machine().store()).ok().flatten().unwrap_or_default();
-    let application_bytes =
-        synod_primitives::internal::application_limit(core.machine().store()).unwrap_or_default();
+        synod_primitives::message_limit(core.machine().store()).ok().flatten().unwrap_or_default();
+    let application_bytes = synod_primitives::application_limit(core.machine().store()).unwrap_or_default();
     Replica {
         swap: core
             .current_swap()

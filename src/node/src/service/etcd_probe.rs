@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use synod_proto::admin::v1::etcd_probe_server::EtcdProbe;
 use synod_proto::admin::v1::{HandshakeRequest, HandshakeResponse, TrustRequest, TrustResponse};
 use synod_proto::crypto;
@@ -39,7 +41,7 @@ impl EtcdProbeService {
     }
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl EtcdProbe for EtcdProbeService {
     type HandshakeStream = BoxStream<'static, Result<HandshakeResponse, Status>>;
 

@@ -289,7 +289,7 @@ async fn open(
     // Also without a name, because the other node would otherwise use that of this node.
     let name = name.as_ref().map_or("", Name::as_str);
     request.metadata_mut().insert_bin(CALLER_METADATA, MetadataValue::from_bytes(name.as_bytes()));
-    synod_proto::internal::limit_etcd_permission(request.metadata_mut(), *etcd);
+    synod_proto::limit_etcd_permission(request.metadata_mut(), *etcd);
     let accepted = client.stream(request).await;
     let answers = accepted.map_err(|status| match status.code() {
         Code::Unauthenticated if grant.as_ref().is_some_and(is_certificate) => {

@@ -14,9 +14,10 @@ use synod_proto::primitive::v1::{PrimitiveReference, Query, command, query, scan
 use synod_proto::session::v1::session_server::Session;
 use synod_proto::session::v1::{Consistency, Query as SessionQuery, Reply, reply, request};
 use synod_proto::types::v1::{Error as WireError, Member};
-use synod_replica::internal::Unfit;
-use synod_types::internal::Reason;
-use synod_types::{AccessLevel, Error, ErrorCode, Index, MemberId, PrimitiveKind, PrimitiveName, SessionId};
+use synod_replica::Unfit;
+use synod_types::{
+    AccessLevel, Error, ErrorCode, Index, MemberId, PrimitiveKind, PrimitiveName, Reason, SessionId,
+};
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use tonic::metadata::MetadataMap;
@@ -159,7 +160,6 @@ impl Primitives {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl Primitives {
     /// Whether the node has begun to shut down. It still executes writes, until the tasks of
     /// [`Primitives::spawn_before_stop`] have ended.
@@ -270,8 +270,7 @@ impl Primitive {
         Ok(Self(self.0.with_client(self.0.client.for_call(metadata, extensions)?)))
     }
 
-    /// Internal: the same primitive and permissions, for a caller that has proven to be this user of etcd.
-    #[doc(hidden)]
+    /// The same primitive and permissions, for a caller that has proven to be this user of etcd.
     #[must_use]
     pub fn for_etcd_user(&self, user: &str) -> Self {
         Self(self.0.with_client(self.0.client.with_name(super::access::Name::of_etcd_user(user))))
@@ -392,7 +391,6 @@ impl Primitive {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl Primitive {
     /// As [`Primitives::is_draining`].
     pub fn is_draining(&self) -> bool {

@@ -15,8 +15,7 @@ use synod_proto::session::v1::in_chosen_session::Request as InSession;
 use synod_proto::session::v1::{InChosenSession, KeepAlive, Propose, Reply, Request, reply, request};
 use synod_proto::types::v1::Error as WireError;
 use synod_protocol::Role;
-use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode, Random as _};
+use synod_types::{Error, ErrorCode, Random as _, Reason};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Extensions;
@@ -695,7 +694,7 @@ impl Local {
         let events = outgoing.deliveries.iter().flat_map(|delivery| &delivery.events);
         let bytes: usize = events.map(|event| event.len()).sum();
         if bytes > 0 {
-            self.running.send(Mail::Input(synod_replica::internal::Input::EventsSent(self.client, bytes)));
+            self.running.send(Mail::Input(synod_replica::Input::EventsSent(self.client, bytes)));
         }
         Ok(outgoing)
     }

@@ -41,7 +41,7 @@ impl LoadService {
     }
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Load for LoadService {
     async fn top(&self, request: Request<TopRequest>) -> Result<Response<TopResponse>, Status> {
         let caller = Caller::of(request.extensions());

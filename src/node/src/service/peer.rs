@@ -28,7 +28,7 @@ pub(crate) struct PeerService {
     pub(crate) stopping: watch::Receiver<bool>,
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Peer for PeerService {
     type StreamStream = futures::stream::BoxStream<'static, Result<FrameResponse, Status>>;
 

@@ -13,11 +13,9 @@ use synod_proto::session::v1::{
     ClientFrame, Close, CloseRequest, CloseResponse, Hello, KeepAlive, KeepAliveRequest, KeepAliveResponse,
     Open, OpenRequest, OpenResponse, Reply, ServerFrame, reply, request,
 };
-use synod_replica::internal::{Input, Unfit};
 use synod_replica::machine::check_client_name;
-use synod_replica::{ClientId, SMALL_REPLY_BYTES, Tag, payload_bytes};
-use synod_types::internal::EtcdPermission;
-use synod_types::{Error, ErrorCode};
+use synod_replica::{ClientId, Input, SMALL_REPLY_BYTES, Tag, Unfit, payload_bytes};
+use synod_types::{Error, ErrorCode, EtcdPermission};
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -143,7 +141,7 @@ fn response(replies: ReplyStream, partitions: u32) -> Response<ReplyStream> {
     response
 }
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Session for SessionService {
     type StreamStream = ReplyStream;
 

@@ -11,7 +11,9 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
 use futures::FutureExt as _;
-use futures::future::{self, BoxFuture};
+use futures::future::{
+    BoxFuture, {self},
+};
 use http_body_util::BodyExt as _;
 use parking_lot::Mutex;
 use synod_types::{Error, ErrorCode};

@@ -13,12 +13,13 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use synod_proto::primitive::v1::DeliveryCounts;
 use synod_protocol::Role;
-use synod_replica::Status;
-use synod_replica::internal::{Replica, Unfit};
-use synod_types::internal::space::Volume;
+use synod_replica::{Replica, Status, Unfit};
+use synod_types::space::Volume;
 use synod_types::{MemberId, Quorums};
 
-use super::backlogs::{self, Backlogs, Named};
+use super::backlogs::{
+    Backlogs, Named, {self},
+};
 use super::metrics::IntGauge;
 use super::sampler::Sampler;
 

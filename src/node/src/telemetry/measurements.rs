@@ -20,7 +20,6 @@ fn durations() -> Histogram {
 
 /// What a node and one of its replicas measure.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Measurements {
     /// The traffic between this node and the others.
     pub peers: PeerTraffic,
@@ -31,13 +30,10 @@ pub struct Measurements {
     /// Resident memory of the process.
     pub resident_bytes: u64,
     /// CPU time of the process.
-    #[doc(hidden)]
     pub cpu_time: Duration,
     /// Open file descriptors of the process.
-    #[doc(hidden)]
     pub open_files: u64,
     /// Their limit.
-    #[doc(hidden)]
     pub open_files_max: u64,
 }
 
@@ -74,7 +70,6 @@ impl Measurements {
 
 /// The traffic between a node and the others. Clones share their values.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct PeerTraffic {
     /// Size of the sent messages, without snapshots.
     pub sent_bytes: Counter,

@@ -14,8 +14,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 use synod_protocol::Role;
-use synod_replica::Status;
-use synod_replica::internal::Replica;
+use synod_replica::{Replica, Status};
 use synod_types::ErrorCode;
 
 use super::accounts::Ledger;
@@ -529,7 +528,9 @@ mod tests {
     use synod_primitives::Placement;
     use synod_proto::types::v1::Member;
     use synod_protocol::Start;
-    use synod_protocol::raft::{self, Raft};
+    use synod_protocol::raft::{
+        Raft, {self},
+    };
     use synod_replica::machine::Machine;
     use synod_replica::{BootstrapConfiguration, Configuration, FIRST_LEVEL, Features, History, Options};
     use synod_storage::state::MemoryStore;

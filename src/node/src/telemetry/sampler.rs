@@ -1,11 +1,13 @@
 //! Repeats a count that is too slow for the thread of a replica.
 
-use std::sync::mpsc::{self, Receiver, TryRecvError};
+use std::sync::mpsc::{
+    Receiver, TryRecvError, {self},
+};
 use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 use synod_primitives::{Environment, Meter};
-use synod_replica::internal::Replica;
+use synod_replica::Replica;
 use synod_storage::state::StateRead;
 
 /// Minimum time between two samples.

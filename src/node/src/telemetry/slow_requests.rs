@@ -239,7 +239,9 @@ impl SlowRequests {
 mod tests {
     use synod_proto::map::v1::PutRequest;
     use synod_proto::primitive::v1::command::Operation;
-    use synod_proto::session::v1::{self as session, Propose};
+    use synod_proto::session::v1::{
+        Propose, {self as session},
+    };
 
     use super::*;
 

@@ -60,7 +60,8 @@ async fn bug_metrics_have_the_requests_and_bytes_of_each_application_and_the_job
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn forwarded_calls_count_for_the_address_of_their_caller() {
-    use synod_proto::admin::v1::{TopRequest, load_client::LoadClient};
+    use synod_proto::admin::v1::TopRequest;
+    use synod_proto::admin::v1::load_client::LoadClient;
     let cluster = Cluster::of_partitions(3, 1).await;
     eventually("the leader knows the callers", async || {
         let leader = cluster.leader().await;
@@ -80,8 +81,10 @@ async fn forwarded_calls_count_for_the_address_of_their_caller() {
 
 #[tokio::test]
 async fn bug_client_without_a_certificate_cannot_pass_for_a_node() {
-    use synod_proto::admin::v1::{TopRequest, load_client::LoadClient};
-    use synod_proto::session::v1::{ClientFrame, Hello, session_client::SessionClient};
+    use synod_proto::admin::v1::TopRequest;
+    use synod_proto::admin::v1::load_client::LoadClient;
+    use synod_proto::session::v1::session_client::SessionClient;
+    use synod_proto::session::v1::{ClientFrame, Hello};
     let cluster = Cluster::default().with_tls(WHOLE_GROUP);
     let cluster = cluster.with_config(|config| config.client_access = crate::ClientAccess::Open);
     let cluster = cluster.started(1).await.bootstrapped(1).await;

@@ -2,7 +2,8 @@
 
 use synod_proto::map::v1::TransactRequest;
 use synod_proto::map::v1::map_client::MapClient;
-use synod_proto::primitive::v1::{Command, Query as PrimitiveQuery, command, query::Operation};
+use synod_proto::primitive::v1::query::Operation;
+use synod_proto::primitive::v1::{Command, Query as PrimitiveQuery, command};
 use synod_proto::session::v1::request::Body;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{

@@ -4,7 +4,9 @@ use prost::Message as _;
 use synod_proto::counter::v1::GetResponse;
 use synod_proto::primitive::v1::{Query, query};
 use synod_proto::session::v1::session_client::SessionClient;
-use synod_proto::session::v1::{self as session, ClientFrame, Hello, Request, reply, request};
+use synod_proto::session::v1::{
+    ClientFrame, Hello, Request, reply, request, {self as session},
+};
 use synod_proto::session_stream;
 use synod_types::{PrimitiveId, PrimitiveKind};
 use tokio_stream::StreamExt as _;

@@ -37,7 +37,7 @@ async fn recovered_partition_keeps_data_and_excludes_old_members() {
     assert_eq!(code(&error), ErrorCode::Conflict, "the partition has a leader: {error}");
 
     // The lost entries can have followed the clock until now.
-    let lost_index = synod_replica::internal::number_by_clock(synod_types::LogTime(SystemClock.wall_ms()));
+    let lost_index = synod_replica::number_by_clock(synod_types::LogTime(SystemClock.wall_ms()));
     cluster.stop(lost).await;
     cluster.stop(wiped).await;
     std::fs::remove_dir_all(cluster.dir.path().join(wiped.to_string())).unwrap();

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use futures::future::join_all;
 use synod_storage::disk::RealDisk;
-use synod_storage::internal::needs_replay;
+use synod_storage::needs_replay;
 
 use super::*;
 

@@ -16,8 +16,7 @@ use tonic::transport::server::TcpIncoming;
 
 use super::directory::{ClusterDirectory, namespace_of};
 use super::{OperatorError, listen};
-use synod_controller::internal::Directory;
-use synod_controller::service::{Atomix2019Controller, GroupKey, Groups};
+use synod_controller::service::{Atomix2019Controller, Directory, GroupKey, Groups};
 
 /// Maximum time until the cache contains a change.
 const CACHE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -8,7 +8,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use kube::runtime::reflector::{ObjectRef, Store};
 use synod_api::v1alpha1::PartitionGroup;
-use synod_console::internal::{Source, new_console};
+use synod_console::{Source, new_console};
 use synod_controller::service::{Access, GroupKey};
 
 use super::directory::ClusterDirectory;

@@ -5,7 +5,7 @@
 //! compares the hash of the last applied object for that.
 
 use serde_json::Value;
-use synod_api::internal::Quantity;
+use synod_api::Quantity;
 
 /// Whether `live` has every field of `desired`. A desired `null`, empty object or empty list matches a missing field.
 pub(super) fn contains(live: &Value, desired: &Value) -> bool {

@@ -12,8 +12,10 @@ use kube::runtime::watcher::Event;
 use kube::{Api, Client, ResourceExt as _};
 use parking_lot::Mutex;
 use synod_api::conditions::reasons;
-use synod_api::v1alpha1::{MemberStatus, PartitionGroup, PartitionGroupStatus, PartitionStatus};
-use synod_api::{AccessType, MemberRole, TlsType, conditions, names};
+use synod_api::v1alpha1::{
+    AccessType, MemberRole, MemberStatus, PartitionGroup, PartitionGroupStatus, PartitionStatus, TlsType,
+};
+use synod_api::{conditions, names};
 use synod_proto::access::v1::{CallerKind, Revocation};
 use synod_proto::controller::v1 as wire;
 use synod_types::{DEFAULT_NAMESPACE, Error, ErrorCode, PartitionId, slot_count};
@@ -21,9 +23,10 @@ use tokio::sync::watch;
 
 use super::certificates::{CaBundle, CertificateAuthority, TlsCredentials};
 use super::group::{ADMIN_PORT, ATOMIX_2019_PORT, HIBERNATION_MESSAGE};
-use synod_controller::internal::Directory;
-use synod_controller::internal::revocations::{self, Credential};
-use synod_controller::service::{Catalog, ClientCertificate, GroupKey, Groups, TtlCache};
+use synod_controller::revocations::{
+    Credential, {self},
+};
+use synod_controller::service::{Catalog, ClientCertificate, Directory, GroupKey, Groups, TtlCache};
 
 /// How long the certificates of the operator are cached, and how many.
 const CERTIFICATE_TTL: Duration = Duration::from_secs(60);
@@ -228,7 +231,7 @@ fn describe(group: &PartitionGroup) -> Option<wire::Group> {
         },
     };
     if let Some(sets) = &status.sets {
-        synod_controller::internal::sets::add_to_wire(sets, &mut described);
+        synod_controller::sets::add_to_wire(sets, &mut described);
     }
     Some(described)
 }

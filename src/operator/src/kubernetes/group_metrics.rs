@@ -6,8 +6,7 @@ use kube::ResourceExt as _;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use synod_api::PartitionPhase;
-use synod_api::v1alpha1::PartitionGroup;
+use synod_api::v1alpha1::{PartitionGroup, PartitionPhase};
 
 use super::directory::is_stopped;
 

@@ -11,7 +11,7 @@
 //! - Only the operator that holds the lease reconciles. Every operator serves clients, and the failovers of protocol `Log`.
 //! - In a cluster without changes, the operator writes nothing except its lease.
 //!
-//! This module does not decide about partition members: [`synod_controller::internal::membership`] does.
+//! This module does not decide about partition members: [`synod_controller::membership`] does.
 
 mod answers;
 mod apply;
@@ -55,11 +55,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use futures::future::LocalBoxFuture;
+use futures::future::{BoxFuture, LocalBoxFuture};
 use futures::{FutureExt as _, StreamExt as _};
 use kube::client::{Body, ClientBuilder};
-use kube::runtime::controller::{self, Action as Next, ReconcileReason, ReconcileRequest};
+use kube::runtime::controller::{
+    Action as Next, ReconcileReason, ReconcileRequest, {self},
+};
 use kube::runtime::events::{Recorder, Reporter};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Client, Config, Resource, ResourceExt as _};
@@ -395,7 +396,7 @@ impl Reconcilers<'_> {
             stalls: group::GroupStalls::default(),
             events: group::EventCache::default(),
             verified: self.verified.clone(),
-            restores: synod_controller::internal::backup::Restores::default(),
+            restores: synod_controller::backup::Restores::default(),
             recorder: self.recorder(),
             image: self.settings.image.clone(),
             cluster: self.cluster.clone(),

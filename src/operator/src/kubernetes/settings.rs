@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
-use synod_api::PullPolicy;
+use synod_api::v1alpha1::PullPolicy;
 
 /// Access control of the controller service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,6 @@ pub enum ControllerTls {
 
 /// What differs between clusters: registry, user IDs, DNS and monitoring.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ClusterSettings {
     /// Pull policy of replicas that have the image of the operator. `spec.pod.imagePullPolicy` overrides it.
     pub image_pull_policy: Option<PullPolicy>,
@@ -74,7 +73,6 @@ impl ClusterSettings {
 
 /// Optional settings of the operator.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// What the operator must know about its cluster.
     pub cluster: ClusterSettings,

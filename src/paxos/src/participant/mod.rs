@@ -37,7 +37,9 @@ use std::io;
 use std::net::TcpListener;
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex};
-use std::thread::{self, JoinHandle};
+use std::thread::{
+    JoinHandle, {self},
+};
 use std::time::{Duration, Instant, SystemTime};
 
 use self::entry::ENTRY_BYTES_MAX;

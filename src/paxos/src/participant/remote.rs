@@ -1,9 +1,10 @@
 //! The client of participants in other processes.
 
-use std::io;
-use std::sync::mpsc::{self, SyncSender};
-use std::thread;
+use std::sync::mpsc::{
+    SyncSender, {self},
+};
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use prost::Message as _;
 

@@ -1,10 +1,11 @@
 //! The transport to acceptors in other processes.
 
-use std::io;
-use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::sync::mpsc::{
+    Receiver, SyncSender, {self},
+};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use super::wire::{Call, Method};
 use super::{MESSAGE_TIMEOUT, Peer, Problems, RETRY_DELAY, RPC_VALUE_BYTES_MAX, Security};

@@ -11,12 +11,12 @@ use prost::Message;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create};
 use synod_storage::state::{Fault, KeyRange, StateRead, StateStore, Table};
-use synod_types::PrimitiveId;
-use synod_types::internal::Reason;
+use synod_types::{PrimitiveId, Reason};
 
 use crate::engine::context::{Environment, Failure, Outcome, decode, encode};
 use crate::engine::metered::Metered;
-use crate::engine::registry::{self, sizes::sizes};
+use crate::engine::registry::sizes::sizes;
+use crate::engine::registry::{self};
 use crate::records::keys;
 
 // All replicas must use the same numbers.

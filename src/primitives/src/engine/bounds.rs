@@ -1,7 +1,6 @@
 //! Validation of request fields. Every error names the field, the received value and the allowed values.
 
-use synod_types::internal::OutOfRange;
-use synod_types::{Error, ErrorCode, Limits};
+use synod_types::{Error, ErrorCode, Limits, OutOfRange};
 
 use crate::Environment;
 

@@ -6,12 +6,11 @@ use synod_proto::map::v1::Transaction;
 use synod_proto::primitive::v1::FenceGuard;
 use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::options::OfType as Options;
-use synod_storage::internal::Piece;
+use synod_storage::Piece;
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
-use synod_types::internal::{Feature, Reason};
 use synod_types::{
-    Error, ErrorCode, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId, Sequence,
-    SessionId, SlotTable, Version,
+    Error, ErrorCode, Feature, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId,
+    Reason, Sequence, SessionId, SlotTable, Version,
 };
 
 use crate::Change;
@@ -19,7 +18,9 @@ use crate::engine::meter::Meter;
 use crate::engine::references::{Holder, Payloads};
 use crate::engine::{metered, ownership, quota, registry, timers};
 use crate::features::cache::Cache;
-use crate::records::keys::{self, Record, Timer};
+use crate::records::keys::{
+    Record, Timer, {self},
+};
 use crate::records::purge::Purge;
 use crate::records::{contents, deadlines};
 

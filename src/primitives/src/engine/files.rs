@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
-use synod_storage::internal::PieceId;
+use synod_storage::PieceId;
 use synod_storage::state::{Fault, StateRead, StateStore};
 use synod_types::{PrimitiveId, PrimitiveKind};
 
 use crate::Change;
 use crate::engine::apply::{expect_no_rejection, remove_unused};
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
-use crate::engine::metered::{self, Metered};
+use crate::engine::metered::{
+    Metered, {self},
+};
 use crate::engine::registry;
 use crate::engine::state_machine::state_machine;
 use crate::features::transfers::TRANSFERS;

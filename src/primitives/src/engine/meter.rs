@@ -171,7 +171,6 @@ impl Meter {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl Meter {
     /// A meter whose operations can [leave work](Meter::take_deferred) to the caller.
     pub fn deferring() -> Self {

@@ -3,13 +3,15 @@
 use std::ops::{Deref, DerefMut};
 
 use smallvec::SmallVec;
-use synod_storage::internal::{Piece, Replaced};
 use synod_storage::state::{
     Blob, Fault, KeyRange, SMALL_BYTES, Scan, StateHash, StateRead, StateSnapshot, StateStore, Table,
 };
+use synod_storage::{Piece, Replaced};
 
 use crate::engine::context::{Failure, Outcome};
-use crate::engine::meter::{self, Meter};
+use crate::engine::meter::{
+    Meter, {self},
+};
 
 /// The work of finding a key.
 const LOOKUP: u64 = 300;
@@ -227,7 +229,7 @@ impl<S: Deref<Target: StateRead>> StateRead for Metered<'_, S> {
         self.store.payload_bytes()
     }
 
-    fn size(&self, table: Table, prefix: &[u8]) -> synod_storage::internal::Size {
+    fn size(&self, table: Table, prefix: &[u8]) -> synod_storage::Size {
         self.meter.charge(LOOKUP);
         self.store.size(table, prefix)
     }

@@ -18,13 +18,11 @@
 
 use prost::Message as _;
 use synod_proto::map::v1::transact_request::operation::Operation as Part;
-use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::transfer_request::Step;
-use synod_proto::primitive::v1::undo;
+use synod_proto::primitive::v1::{Command, undo};
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
-use synod_types::internal::{Feature, Reason};
-use synod_types::{Error, ErrorCode, Limits, PrimitiveKind, REDUCE_STATE, SessionId};
+use synod_types::{Error, ErrorCode, Feature, Limits, PrimitiveKind, REDUCE_STATE, Reason, SessionId};
 
 use crate::engine::context::{Environment, Outcome, View};
 use crate::engine::state_machine::state_machine;

@@ -9,8 +9,8 @@ use synod_proto::log::v1 as log;
 use synod_proto::primitive::v1::Event;
 use synod_proto::primitive::v1::event::Event as AnyEvent;
 use synod_proto::{queue, stream};
-use synod_storage::internal::{Piece, PieceId};
 use synod_storage::state::{Blob, Fault, Table};
+use synod_storage::{Piece, PieceId};
 
 use crate::engine::context::{Outcome, View, decode};
 

@@ -1,10 +1,11 @@
 //! Timers: deadlines in log time, stored in the table `Timers` in the order in which they fire.
 
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
-use synod_types::internal::Feature;
-use synod_types::{FeatureLevel, Index, LogTime, PrimitiveId};
+use synod_types::{Feature, FeatureLevel, Index, LogTime, PrimitiveId};
 
-use crate::records::keys::{self, Timer};
+use crate::records::keys::{
+    Timer, {self},
+};
 
 const FORMAT: u8 = 1;
 

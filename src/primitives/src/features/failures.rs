@@ -2,7 +2,7 @@
 
 use synod_proto::primitive::v1::DeliveryFailure;
 pub(crate) use synod_proto::primitive::v1::delivery_failure::Cause;
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use crate::engine::bounds;
 use crate::engine::context::{Environment, Outcome};

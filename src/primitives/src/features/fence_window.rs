@@ -3,7 +3,7 @@
 
 use synod_proto::primitive::v1::FenceGuard;
 use synod_storage::state::Blob;
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use crate::engine::context::{Context, Outcome, View};
 use crate::records::keys::Record;

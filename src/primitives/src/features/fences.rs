@@ -19,13 +19,14 @@
 use prost::Message as _;
 use synod_proto::primitive::v1::{ConfirmFence, FenceGuard};
 use synod_storage::state::{Blob, StateRead, StateStore, Table};
-use synod_types::internal::{Feature, Reason};
-use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind};
+use synod_types::{ErrorCode, Feature, PrimitiveId, PrimitiveKind, Reason};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::{quota, registry};
 use crate::features::fence_window::Window;
-use crate::records::keys::{self, Record};
+use crate::records::keys::{
+    Record, {self},
+};
 
 /// Maximum number of tokens among the records of the primitive. Before feature level 4, no further lock can guard it.
 const LOCKS_MAX: usize = 1_000;

@@ -7,8 +7,7 @@
 //! Before feature level 4, all time until the last leader change is a gap: leases restart.
 
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
-use synod_types::LogTime;
-use synod_types::internal::Feature;
+use synod_types::{Feature, LogTime};
 
 use crate::engine::apply::expect_no_rejection;
 use crate::engine::context::{Environment, Outcome, View, decode, encode};

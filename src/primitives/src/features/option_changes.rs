@@ -4,8 +4,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::{Create, ExpectedOptions, Options};
 use synod_proto::stream::v1::ConsumerOptions;
-use synod_types::ErrorCode;
-use synod_types::internal::Feature;
+use synod_types::{ErrorCode, Feature};
 
 use crate::engine::context::{Failure, Outcome, View};
 use crate::engine::registry;

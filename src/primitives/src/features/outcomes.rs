@@ -1,7 +1,7 @@
 //! Counts how the deliveries of a queue or a consumer end.
 
 use synod_proto::primitive::v1::DeliveryCounts;
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use crate::engine::context::Environment;
 

@@ -14,11 +14,12 @@ use crate::engine::context::{Environment, Failure, Outcome, View};
 use crate::engine::recovery::all_primitives;
 use crate::features::transfers::{TRANSFERS, committed_source};
 use crate::kinds::map::participants_of;
-use crate::records::keys::{self, Record};
+use crate::records::keys::{
+    Record, {self},
+};
 
 /// How far a transaction has come on one partition. The numbers are persisted in backups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Stage {
     /// The partition has locked its keys, opened a ticket, or put a value in escrow.
     Prepared = 1,
@@ -32,7 +33,6 @@ pub enum Stage {
 
 /// A transaction has reached a stage on this partition.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct TransactionStep {
     /// The ID of the transaction, which is unique in the group.
     pub transaction: Transaction,

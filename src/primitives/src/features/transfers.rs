@@ -26,8 +26,7 @@ use synod_proto::primitive::v1::transfer_request::{Add, Step};
 use synod_proto::primitive::v1::{Create, FenceGuard, TransferRequest, TransferResponse, Transferred};
 use synod_proto::queue::v1::PushRequest;
 use synod_storage::state::{Blob, StateStore};
-use synod_types::internal::Feature;
-use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind};
+use synod_types::{ErrorCode, Feature, PrimitiveId, PrimitiveKind};
 
 use crate::engine::apply::{remove_unused, run};
 use crate::engine::context::{Context, Environment, Failure, Outcome, View, decode};

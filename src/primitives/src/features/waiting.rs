@@ -6,8 +6,7 @@
 //! Records: `Queue`, the requests by place; `Request`, the place of each by its ID.
 
 use synod_proto::primitive::v1::FenceGuard;
-use synod_types::internal::Feature;
-use synod_types::{ErrorCode, SessionId};
+use synod_types::{ErrorCode, Feature, SessionId};
 
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;

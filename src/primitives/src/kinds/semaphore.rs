@@ -10,15 +10,16 @@ use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
-use synod_types::internal::Feature;
-use synod_types::{AccessLevel, ErrorCode};
+use synod_types::{AccessLevel, ErrorCode, Feature};
 
 use crate::engine::apply::Apply as _;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
-use crate::kinds::lock::{self, Lock};
+use crate::kinds::lock::{
+    Lock, {self},
+};
 use crate::records::keys::Timer;
 
 /// Maximum number of permits.

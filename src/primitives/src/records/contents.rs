@@ -10,12 +10,15 @@
 //! An index is never equal to the ID of a primitive, whose highest bit is set.
 
 use synod_storage::state::{Fault, KeyRange, StateStore, Table};
-use synod_types::internal::Feature;
-use synod_types::{Limits, PrimitiveId};
+use synod_types::{Feature, Limits, PrimitiveId};
 
 use crate::engine::context::Environment;
-use crate::engine::timers::{self, Due};
-use crate::records::keys::{self, Record, Timer};
+use crate::engine::timers::{
+    Due, {self},
+};
+use crate::records::keys::{
+    Record, Timer, {self},
+};
 
 /// What can be discarded, and in which steps. All replicas must use the same numbers.
 struct Steps {

@@ -9,7 +9,9 @@ use synod_types::LogTime;
 
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::timers::StoredTimer;
-use crate::records::keys::{self, Record, Timer};
+use crate::records::keys::{
+    Record, Timer, {self},
+};
 
 const FORMAT: u8 = 1;
 

@@ -1,8 +1,7 @@
 //! Numbers in values: 64-bit signed integers, stored as decimal text, so that they can be read and written like any other
 //! value.
 
-use synod_types::ErrorCode;
-use synod_types::internal::Feature;
+use synod_types::{ErrorCode, Feature};
 
 use crate::engine::context::{Environment, Failure, Outcome};
 

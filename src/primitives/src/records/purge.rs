@@ -15,9 +15,8 @@ use synod_types::PrimitiveKind;
 
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::state_machine::state_machine;
-use crate::records::count;
 use crate::records::item::Item;
-use crate::records::keys;
+use crate::records::{count, keys};
 
 /// How many items a clear examines itself. All replicas must use the same number.
 const AT_ONCE: u64 = 100;

@@ -22,7 +22,6 @@ const SHAPES: [(u64, usize); 7] =
 
 /// A request. With the same seed and another round, it has the same shape and other keys.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Large {
     kind: PrimitiveKind,
     seed: u64,

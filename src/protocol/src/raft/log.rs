@@ -6,7 +6,9 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 
-use raft::eraftpb::{self, ConfState, EntryType};
+use raft::eraftpb::{
+    ConfState, EntryType, {self},
+};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use synod_types::{LogIndex, MemberId, Term};
 

@@ -7,7 +7,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use raft::eraftpb::{self, MessageType};
+use raft::eraftpb::{
+    MessageType, {self},
+};
 use synod_types::{LogIndex, MemberId, Term};
 
 use super::log;

@@ -38,8 +38,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::eraftpb::{ConfChangeTransition, EntryType, MessageType};
 use raft::{Config, RawNode, StateRole};
-use synod_types::internal::next_multiple;
-use synod_types::{LogIndex, MemberId, Monotonic, Term};
+use synod_types::{LogIndex, MemberId, Monotonic, Term, next_multiple};
 
 pub use crate::Options;
 pub use change::membership_after;

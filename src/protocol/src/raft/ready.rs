@@ -6,7 +6,9 @@
 
 use std::collections::VecDeque;
 
-use raft::eraftpb::{self, EntryType, MessageType};
+use raft::eraftpb::{
+    EntryType, MessageType, {self},
+};
 use synod_types::{LogIndex, MemberId, Term};
 
 use super::{Raft, log};

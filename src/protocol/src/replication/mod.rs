@@ -14,8 +14,7 @@ mod primary;
 mod quorum;
 mod rounds;
 
-use synod_types::internal::next_multiple;
-use synod_types::{LogIndex, MemberId, Monotonic, Term};
+use synod_types::{LogIndex, MemberId, Monotonic, Term, next_multiple};
 
 pub(crate) use self::peer::Peer;
 pub(crate) use self::primary::Primary;

@@ -60,7 +60,7 @@ impl Balancer {
     }
 
     /// Looks at the partitions of the node `own`, by their names. Of each returned list, carry out the first offer that
-    /// [`can_hand_over_to`](crate::internal::Replica::can_hand_over_to) allows. If that transfer fails, call [`Balancer::delay`].
+    /// [`can_hand_over_to`](crate::Replica::can_hand_over_to) allows. If that transfer fails, call [`Balancer::delay`].
     pub fn plan(
         &mut self,
         own: &str,

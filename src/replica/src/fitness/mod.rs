@@ -13,8 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_protocol::{Protocol, Role, Status};
-use synod_types::internal::Feature;
-use synod_types::{LogIndex, MemberId, Monotonic};
+use synod_types::{Feature, LogIndex, MemberId, Monotonic};
 
 use self::disk::Disk;
 pub use self::report::FitnessReport;

@@ -8,8 +8,7 @@ use synod_proto::log::v1::Proposal;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::{Command, Create, Query, command, query};
 use synod_storage::state::Fault;
-use synod_types::internal::Feature;
-use synod_types::{DEFAULT_APPLICATION, PrimitiveId, PrimitiveKind};
+use synod_types::{DEFAULT_APPLICATION, Feature, PrimitiveId, PrimitiveKind};
 
 use crate::event::ClockKeyspace;
 use crate::machine::Machine;

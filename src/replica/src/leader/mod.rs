@@ -15,8 +15,7 @@ use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{CloseSession, Proposal};
 use synod_protocol::Protocol;
 use synod_storage::state::Fault;
-use synod_types::internal::Feature;
-use synod_types::{Error, ErrorCode, LogIndex, LogTime, MemberId, Monotonic, Term};
+use synod_types::{Error, ErrorCode, Feature, LogIndex, LogTime, MemberId, Monotonic, Term};
 
 use crate::leader::eviction::{Eviction, Uses};
 use crate::leader::expiry::{ActiveClock, Expiry};

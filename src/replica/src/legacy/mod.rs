@@ -43,8 +43,7 @@ use synod_proto::set::v1::AddResponse;
 use synod_protocol::{Leadership, Role};
 use synod_storage::state::Fault;
 use synod_transactions::locks_of_command;
-use synod_types::internal::Feature;
-use synod_types::{Error, ErrorCode, Position, PrimitiveId, PrimitiveKind, Sequence, SessionId};
+use synod_types::{Error, ErrorCode, Feature, Position, PrimitiveId, PrimitiveKind, Sequence, SessionId};
 
 use self::ids::Alias;
 use crate::event::ClientId;

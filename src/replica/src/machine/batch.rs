@@ -4,23 +4,28 @@
 //! clients send them again. So an entry does at most [`ENTRY_WORK`], and what its last command or timer needs.
 
 use bytes::Bytes;
-use synod_primitives::{self as primitives, Meter, StepObserver};
+use synod_primitives::{
+    Meter, StepObserver, {self as primitives},
+};
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{OpenSession, Proposal, Restriction};
-use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
-use synod_proto::primitive::v1::undo;
+use synod_proto::primitive::v1::{Command, undo};
 use synod_proto::types::v1 as wire;
 use synod_storage::state::Fault;
-use synod_types::internal::{Feature, Reason};
 use synod_types::{
-    Error, ErrorCode, FeatureLevel, Index, LogTime, PrimitiveId, PrimitiveKind, Sequence, SessionId,
+    Error, ErrorCode, Feature, FeatureLevel, Index, LogTime, PrimitiveId, PrimitiveKind, Reason, Sequence,
+    SessionId,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::chosen_sessions::{self, Name};
+use super::chosen_sessions::{
+    Name, {self},
+};
 use super::results::Results;
-use super::sessions::{self, Admission};
+use super::sessions::{
+    Admission, {self},
+};
 use super::{Effects, Machine, Outcome, Wait};
 use crate::access;
 use crate::leader::wall_time::is_small_correction;

@@ -6,10 +6,9 @@
 //!
 //! The index never goes back with the clock. Between leader changes it only counts, so it stays behind the clock.
 
-use synod_primitives::internal::{GAP, NUMBERS_PER_MS, indexes_skipped};
+use synod_primitives::{GAP, NUMBERS_PER_MS, indexes_skipped};
 use synod_storage::state::Fault;
-use synod_types::internal::Feature;
-use synod_types::{Index, LogTime};
+use synod_types::{Feature, Index, LogTime};
 
 use super::Machine;
 use super::restore::number_by_clock;

@@ -31,11 +31,12 @@ use synod_proto::primitive::v1::transfer_request::Step;
 use synod_proto::primitive::v1::{Command, Eviction, TransferRequest};
 use synod_proto::queue::v1::MessageRecord;
 use synod_proto::stream::v1::{Acknowledgment, ConsumerOptions, Retention, Start, consumer_options};
-use synod_types::internal::Feature;
-use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, PrimitiveKind, Term};
+use synod_types::{Error, ErrorCode, Feature, FeatureLevel, LogIndex, PrimitiveKind, Term};
 
 use super::Machine;
-use super::commands::{self, Decoder, Partial};
+use super::commands::{
+    Decoder, Partial, {self},
+};
 
 /// The level at which a partition is bootstrapped, whatever the versions of its members. The controller then raises it.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel::FIRST;

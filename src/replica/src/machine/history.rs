@@ -27,15 +27,14 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use imbl::{OrdMap, Vector};
 use prost::Message as _;
-use synod_primitives::Change;
-use synod_primitives::internal::References;
+use synod_primitives::{Change, References};
 use synod_proto::primitive::v1 as wire;
-use synod_storage::internal::Piece;
+use synod_storage::Piece;
 use synod_storage::state::Fault;
 use synod_types::{Limits, LogTime, Position, PrimitiveId, Sequence, SessionId};
 
 use super::dropped::Dropped;
-use crate::internal::Neighbors;
+use crate::Neighbors;
 
 const FORMAT: u8 = 1;
 
@@ -381,7 +380,6 @@ impl History {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl History {
     /// Whether the history still contains every change of one primitive after `position`.
     pub fn is_complete_for(&self, primitive: PrimitiveId, position: Position) -> bool {

@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
-use synod_primitives::Placement;
-use synod_primitives::internal::{NUMBERS_PER_MS, set_epoch};
+use synod_primitives::{NUMBERS_PER_MS, Placement, set_epoch};
 use synod_proto::log::v1 as wire;
 use synod_proto::types::v1::Member;
 use synod_protocol::{Membership, SnapshotMetadata};
 use synod_storage::state::{Fault, KeyRange, StateRead, StateStore, Table};
-use synod_types::internal::Feature;
 use synod_types::{
-    Error, ErrorCode, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, PartitionId, Position,
-    SlotTable, Term,
+    Error, ErrorCode, Feature, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, PartitionId,
+    Position, SlotTable, Term,
 };
 
 use crate::wire::{membership_from_wire, membership_to_wire};

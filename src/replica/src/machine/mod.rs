@@ -50,8 +50,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use prost::Message as _;
-use synod_primitives::internal::{Completed, GAP, Loss, References, skip_lost};
-use synod_primitives::{Change, Environment, Meter, TransactionStep, UnfinishedTransaction};
+use synod_primitives::{
+    Change, Completed, Environment, GAP, Loss, Meter, References, TransactionStep, UnfinishedTransaction,
+    skip_lost,
+};
 use synod_proto::types::v1::Member;
 use synod_protocol::{Entry, EntryKind, Membership};
 use synod_storage::state::{Fault, StateHash, StateStore};
@@ -150,7 +152,7 @@ pub struct Machine {
     /// Whether the last entry says that the volume of its leader is full.
     is_volume_full: bool,
     /// Not replicated: it only sizes the history and buffers.
-    pub(crate) neighbors: crate::internal::Neighbors,
+    pub(crate) neighbors: crate::Neighbors,
     entry_work_max: u64,
 }
 
@@ -169,7 +171,7 @@ impl Machine {
         }
         features.check_level(configuration.feature_level)?;
         let context = Context { configuration, applied: Applied::load(&*store)?, meter: Meter::deferring() };
-        context.meter.set_application_limit(synod_primitives::internal::application_limit(&*store)?);
+        context.meter.set_application_limit(synod_primitives::application_limit(&*store)?);
         let members = Members::load(&*store)?;
         let position = context.applied.position;
         let history = if history.is_empty() { History::after(position) } else { history };
@@ -208,7 +210,7 @@ impl Machine {
             keeps_time: false,
             entry_start: 0,
             is_volume_full: false,
-            neighbors: crate::internal::Neighbors::default(),
+            neighbors: crate::Neighbors::default(),
             entry_work_max: 0,
         })
     }
@@ -366,8 +368,7 @@ impl Machine {
         self.recover_at(member, term, 0)
     }
 
-    /// Internal: as [`Machine::recover_as_single_member`], with the wall time, or 0.
-    #[doc(hidden)]
+    /// As [`Machine::recover_as_single_member`], with the wall time, or 0.
     pub fn recover_at(&mut self, member: &Member, term: Term, now_ms: u64) -> Result<(), Fault> {
         let age_ms = self.age_ms(now_ms);
         let index = self.index_after_loss(now_ms);

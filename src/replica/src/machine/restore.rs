@@ -2,20 +2,19 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use synod_primitives::internal::{GAP, Loss, NUMBERS_PER_MS, epoch, skip_lost};
-use synod_primitives::{self as primitives, Placement, TransactionStep};
+use synod_primitives::{
+    GAP, Loss, NUMBERS_PER_MS, Placement, TransactionStep, epoch, skip_lost, {self as primitives},
+};
 use synod_proto::log::v1::BeginEpoch;
 use synod_proto::map::v1::Transaction;
 use synod_protocol::{EntryKind, Membership};
 use synod_storage::state::{Fault, StateHash};
-use synod_types::internal::Feature;
-use synod_types::{Error, ErrorCode, Index, LogTime, Position, SessionId};
+use synod_types::{Error, ErrorCode, Feature, Index, LogTime, Position, SessionId};
 
 use super::{Applied, BootstrapConfiguration, Configuration, Effects, History, Machine, chosen_sessions};
 
 /// An entry that was applied. Its replay does not depend on the replication protocol.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct AppliedEntry {
     /// The data of a normal entry, or the description of the member that a membership entry adds.
     pub data: Bytes,
@@ -126,7 +125,6 @@ impl Machine {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl Machine {
     /// As [`Self::start_new_group`], also for a group with a multiple of the partitions. This must be the state of the new
     /// partition's number modulo the old count. `committed` has the transactions that other partitions have decided so.

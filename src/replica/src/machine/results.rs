@@ -6,12 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use synod_primitives::internal::Completed;
+use synod_primitives::Completed;
 use synod_proto::log::v1::result_record::Outcome as StoredOutcome;
 use synod_proto::log::v1::{ResultRecord, SessionRecord};
 use synod_storage::state::{Fault, KeyRange, StateRead, StateStore, Table, pair_bytes};
-use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode, Limits, Sequence, SessionId};
+use synod_types::{Error, ErrorCode, Limits, Reason, Sequence, SessionId};
 
 use super::meta::{decode, encode};
 use super::{Outcome, Wait};

@@ -16,8 +16,7 @@ use synod_primitives::Placement;
 use synod_proto::log::v1::result_record::Outcome as StoredOutcome;
 use synod_proto::log::v1::{OpenSession, ResultRecord, SessionRecord};
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
-use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode, Index, Limits, Sequence, SessionId};
+use synod_types::{Error, ErrorCode, Index, Limits, Reason, Sequence, SessionId};
 
 use super::Outcome;
 use super::meta::{decode, encode};

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 
 use synod_primitives as primitives;
-use synod_primitives::internal::{Completed, References};
+use synod_primitives::{Completed, References};
 use synod_proto::log::v1::Proposal;
 use synod_proto::primitive::v1::Command;
 use synod_protocol::Entry;
-use synod_storage::internal::PieceId;
+use synod_storage::PieceId;
 use synod_storage::state::{Fault, FileTables, StateStore};
-use synod_types::internal::Reason;
-use synod_types::{Error, Index, LogTime, Sequence, SessionId};
+use synod_types::{Error, Index, LogTime, Reason, Sequence, SessionId};
 
 use super::chosen_sessions::Name;
 use super::feature_level::DecodedBatch;

@@ -1,8 +1,7 @@
 //! Applies committed entries to the state machine in order, and installs snapshots received from other members.
 
 use bytes::Bytes;
-use synod_primitives::TransactionStep;
-use synod_primitives::internal::Completed;
+use synod_primitives::{Completed, TransactionStep};
 use synod_proto::session::v1::{Opened, reply};
 use synod_proto::types::v1::Error as WireError;
 use synod_protocol::{EntryKind, Role, SnapshotMetadata};

@@ -8,10 +8,9 @@ use synod_primitives as primitives;
 use synod_proto::log::v1::DiscardLost;
 use synod_proto::log::v1::proposal::Body;
 use synod_protocol::{EntryKind, Message, MessageKind, Role};
-use synod_storage::internal::{Piece, PieceId};
 use synod_storage::state::{Fault, FileTables};
-use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode, LogIndex, MemberId, Monotonic};
+use synod_storage::{Piece, PieceId};
+use synod_types::{Error, ErrorCode, LogIndex, MemberId, Monotonic, Reason};
 
 use crate::event::Effect;
 use crate::fitness::CAUGHT_UP_ENTRIES;
@@ -76,7 +75,7 @@ impl Replica {
         !self.failed && (has_damage || self.repairs.retry_at.is_some() || self.repairs.unrepaired > 0)
     }
 
-    /// The work for a round of repair. Report its result as [`Repaired`](crate::internal::Input::Repaired).
+    /// The work for a round of repair. Report its result as [`Repaired`](crate::Input::Repaired).
     pub fn damage(&self) -> Damage {
         let referenced = self.machine.history().pieces().chain(self.answers.pieces());
         let referenced: Vec<_> = referenced.filter(|piece| piece.is_suspect()).cloned().collect();

@@ -8,14 +8,13 @@
 //!   it admits none while a command that might enable Auth is in flight, or before it has applied the entries of earlier leaders.
 //!   Writes that it has admitted earlier stay ahead of that command in the queue.
 
-use synod_primitives::internal::{
+use synod_primitives::{
     any_protected_keyspace, etcd_level_of_command, etcd_level_of_query, protected_keyspace,
 };
 use synod_proto::log::v1::Proposal;
 use synod_proto::primitive::v1::{Command, Description};
 use synod_storage::state::Fault;
-use synod_types::internal::{EtcdPermission, Reason};
-use synod_types::{AccessLevel, Error, ErrorCode, PrimitiveId, PrimitiveKind};
+use synod_types::{AccessLevel, Error, ErrorCode, EtcdPermission, PrimitiveId, PrimitiveKind, Reason};
 
 use crate::event::ClientId;
 use crate::reads::Read;

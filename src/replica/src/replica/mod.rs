@@ -17,10 +17,10 @@ use synod_protocol::{
     Entry, Leadership, Message, MessageKind, Output, Protocol, Rejected, Role, SnapshotMetadata,
 };
 use synod_storage::state::{Fault, StateHash};
-use synod_types::internal::EtcdPermission;
-use synod_types::internal::space::Space;
+use synod_types::space::Space;
 use synod_types::{
-    Error, ErrorCode, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, Monotonic, PrimitiveId,
+    Error, ErrorCode, EtcdPermission, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, Monotonic,
+    PrimitiveId,
 };
 
 use crate::access::Callers;
@@ -284,7 +284,7 @@ impl Replica {
     }
 
     /// The swap of two members that is in progress.
-    pub fn current_swap(&self) -> Option<synod_protocol::internal::Swap> {
+    pub fn current_swap(&self) -> Option<synod_protocol::Swap> {
         self.protocol.current_swap()
     }
 

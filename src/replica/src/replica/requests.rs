@@ -6,21 +6,22 @@ use synod_proto::log::v1::proposal::Body as ProposalBody;
 use synod_proto::log::v1::{CloseSession, OpenSession, Proposal, RaiseFeatureLevel};
 use synod_proto::primitive::v1::{Command, Scan};
 use synod_proto::session::v1::{
-    self as session, Consistency, InChosenSession, Request, Watching, in_chosen_session, reply, request,
+    Consistency, InChosenSession, Request, Watching, in_chosen_session, reply, request, {self as session},
 };
 use synod_proto::types::v1::{ChosenSession, Error as WireError, LeaderHint};
 use synod_proto::{REQUEST_PARTS_MAX, decode_request};
 use synod_protocol::{Leadership, Role};
 use synod_storage::state::Fault;
-use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, PrimitiveKind, SessionId, Term};
+use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, PrimitiveKind, Reason, SessionId, Term};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::event::{ClientId, Effect, Options, Tag};
 use crate::leader::expiry::Renewal;
 use crate::leader::not_leader;
 use crate::machine::check_open;
-use crate::machine::chosen_sessions::{self, Name};
+use crate::machine::chosen_sessions::{
+    Name, {self},
+};
 use crate::reads::reply_budget::payload_bytes;
 use crate::reads::turns::Application;
 use crate::reads::usage::user_share;

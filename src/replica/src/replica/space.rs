@@ -1,20 +1,19 @@
 //! What a replica does about the space of its volume: it keeps commands out of the log, and returns unused space.
 
 use synod_primitives as primitives;
-use synod_primitives::internal::VolumeUse;
+use synod_primitives::VolumeUse;
 use synod_proto::log::v1::Proposal;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::Command;
-use synod_storage::internal::LogSpace;
+use synod_storage::LogSpace;
 use synod_storage::state::{Fault, FileTables};
-use synod_types::internal::space::{Allowance, Claim, Space};
-use synod_types::internal::{Feature, Reason};
-use synod_types::{Error, MemberId};
+use synod_types::space::{Allowance, Claim, Space};
+use synod_types::{Error, Feature, MemberId, Reason};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::internal::{Input, Neighbors};
 use crate::machine::Machine;
 use crate::replica::Replica;
+use crate::{Input, Neighbors};
 
 /// On a full volume, commands up to this size are still logged, so that their effect decides.
 const SMALL_COMMAND_BYTES: usize = 256;

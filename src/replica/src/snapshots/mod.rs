@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use synod_protocol::{Protocol, SnapshotMetadata};
 use synod_storage::state::FileTables;
-use synod_types::internal::Feature;
-use synod_types::internal::space::{Claim, Space, log_reserve_bytes};
-use synod_types::{Error, ErrorCode, LogIndex, Monotonic};
+use synod_types::space::{Claim, Space, log_reserve_bytes};
+use synod_types::{Error, ErrorCode, Feature, LogIndex, Monotonic};
 
 use self::volume::Volume;
+use crate::Effect;
 use crate::event::{DamagedFile, Options, SnapshotJob};
-use crate::internal::Effect;
 use crate::machine::Machine;
 
 /// Delay after a failed snapshot. The usual cause, a full disk, is rarely fixed immediately.

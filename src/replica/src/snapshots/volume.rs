@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_storage::state::FileTables;
-use synod_types::internal::next_multiple;
-use synod_types::internal::space::Space;
-use synod_types::{MemberId, Monotonic};
+use synod_types::space::Space;
+use synod_types::{MemberId, Monotonic, next_multiple};
 
 use crate::machine::Machine;
 

@@ -6,7 +6,7 @@ use synod_proto::samples::typical;
 use synod_storage::state::KeyRange;
 
 use super::*;
-use crate::internal::ClockKeyspace;
+use crate::ClockKeyspace;
 
 const START_MS: u64 = 1_800_000_000_000;
 const HOUR_MS: u64 = 3_600_000;

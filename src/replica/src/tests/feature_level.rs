@@ -3,8 +3,12 @@
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Proposal, RaiseFeatureLevel};
 use synod_proto::primitive::v1::options::OfType;
-use synod_proto::primitive::v1::{self as primitive, Eviction};
-use synod_proto::stream::v1::{self as stream, ConsumerOptions, CreateConsumerRequest, consumer_options};
+use synod_proto::primitive::v1::{
+    Eviction, {self as primitive},
+};
+use synod_proto::stream::v1::{
+    ConsumerOptions, CreateConsumerRequest, consumer_options, {self as stream},
+};
 use synod_protocol::{Entry, EntryKind};
 use synod_types::{Error, LogIndex, Term};
 
@@ -159,7 +163,7 @@ fn bug_unknown_enum_values_in_options_are_not_logged() {
 #[test]
 fn swap_requires_level_4() {
     let mut partition = partition(Features::default());
-    let swap = synod_protocol::internal::Swap { learner: MemberId(8), voter: MemberId(9) };
+    let swap = synod_protocol::Swap { learner: MemberId(8), voter: MemberId(9) };
     for (level, expected) in [(3, ErrorCode::NotSupported), (4, ErrorCode::Conflict)] {
         partition.input(Input::Admin(1, Admin::RaiseFeatureLevel(FeatureLevel(level))));
         partition.input(Input::Swap(2, swap));

@@ -3,8 +3,8 @@
 use synod_protocol::{ProtocolKind, Role};
 
 use super::*;
-use crate::internal::{Balancer, FitnessReport, Unfit};
 use crate::wire::{message_from_wire, message_to_wire};
+use crate::{Balancer, FitnessReport, Unfit};
 
 const STEP: Duration = Duration::from_millis(25);
 
@@ -213,7 +213,7 @@ fn writes_wait_for_space_under_a_leader_that_was_full_in_an_earlier_term() {
         Effect::Reply { body: reply::Body::Error(error), .. } => synod_types::Error::from(error).reason(),
         _ => None,
     });
-    assert_eq!(reason, Some(synod_types::internal::Reason::WriteInProgress));
+    assert_eq!(reason, Some(synod_types::Reason::WriteInProgress));
 }
 
 #[test]

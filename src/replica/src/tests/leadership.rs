@@ -2,11 +2,10 @@
 
 use synod_proto::peer::v1 as peer;
 use synod_protocol::{Entry, EntryKind, Message, Role};
-use synod_types::internal::Reason;
-use synod_types::{LogIndex, Term};
+use synod_types::{LogIndex, Reason, Term};
 
 use super::*;
-use crate::internal::FitnessReport;
+use crate::FitnessReport;
 use crate::wire::{message_from_wire, message_to_wire};
 
 const PRE_VOTE: u32 = 17;

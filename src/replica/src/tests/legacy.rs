@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use synod_proto::election::v1 as election;
 use synod_proto::primitive::v1::{Delete, DeleteResponse, Describe, DescribeResponse, Scan, scan};
 use synod_proto::session::v1 as session;
-use synod_proto::{election::v1 as election, set::v1 as set, value::v1 as value};
+use synod_proto::set::v1 as set;
+use synod_proto::value::v1 as value;
 use synod_protocol::{Leadership, Message};
 use synod_types::{AccessLevel, Term};
 

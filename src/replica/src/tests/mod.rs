@@ -16,7 +16,6 @@ mod limits;
 mod payloads;
 mod placement;
 mod reads;
-mod released;
 mod sessions;
 mod snapshots;
 mod state_check;
@@ -43,9 +42,11 @@ use synod_proto::session::v1::{
     CancelWatch, Close, Consistency, KeepAlive, Open, Propose, Request, Watch, reply, request, watch,
 };
 use synod_proto::types::v1::Member;
-use synod_protocol::raft::{self, Raft};
+use synod_protocol::raft::{
+    Raft, {self},
+};
 use synod_protocol::{Persist, SnapshotMetadata, Start};
-use synod_storage::internal::Piece;
+use synod_storage::Piece;
 use synod_storage::state::{MemoryStore, StateStore, Table};
 use synod_types::{
     ErrorCode, FeatureLevel, Index, Limits, LogTime, MemberId, Monotonic, PartitionId, Position, PrimitiveId,
@@ -53,9 +54,8 @@ use synod_types::{
 };
 
 use crate::event::{ClientId, Effect, Input, Options, SnapshotJob, Tag};
-use crate::internal::Replica;
 use crate::machine::Machine;
-use crate::{Admin, BootstrapConfiguration, Configuration, Features, History, payload_bytes};
+use crate::{Admin, BootstrapConfiguration, Configuration, Features, History, Replica, payload_bytes};
 
 const MEMBER: MemberId = MemberId(1);
 const CLIENT: ClientId = 10;

@@ -117,8 +117,8 @@ fn retry_of_a_fetch_has_its_payloads_after_a_purge() {
 /// A partition with one member has no other one to ask.
 struct Alone(Vec<Piece>);
 
-impl crate::internal::RepairHost for Alone {
-    fn ask(&mut self, _: &Member, _: &[Piece], _: synod_types::LogIndex) -> Option<crate::internal::Copies> {
+impl crate::RepairHost for Alone {
+    fn ask(&mut self, _: &Member, _: &[Piece], _: synod_types::LogIndex) -> Option<crate::Copies> {
         None
     }
 

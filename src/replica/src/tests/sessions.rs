@@ -324,6 +324,6 @@ fn retry_of_a_write_to_a_frozen_keyspace_has_the_reason() {
         let Some((_, reply::Body::Error(error))) = partition.replies[&(CLIENT, tag)].last() else {
             panic!("no error")
         };
-        assert_eq!(error.reason, synod_types::internal::Reason::KeyspaceFrozen.number());
+        assert_eq!(error.reason, synod_types::Reason::KeyspaceFrozen.number());
     }
 }

@@ -5,7 +5,7 @@ use synod_proto::keyspace::v1 as keyspace;
 use synod_proto::objects::v1 as objects;
 use synod_proto::queue::v1 as queue;
 use synod_proto::stream::v1 as stream;
-use synod_types::internal::space::Space;
+use synod_types::space::Space;
 
 use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use synod_primitives::internal::References;
-use synod_storage::internal::Piece;
+use synod_primitives::References;
+use synod_storage::Piece;
 use synod_types::{Index, Monotonic};
 
 use crate::machine::Outcome;

@@ -16,8 +16,7 @@ use synod_proto::log::v1::Proposal;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
-use synod_types::internal::{Feature, Reason};
-use synod_types::{Error, ErrorCode, Monotonic, PrimitiveId};
+use synod_types::{Error, ErrorCode, Feature, Monotonic, PrimitiveId, Reason};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::flow::{BRIEF, Flow};
@@ -82,7 +81,7 @@ impl Subject {
             _ => Class::Ordinary,
         };
         let only_creates = matches!(&command.operation, Some(O::Create(create)) if create.options.is_none());
-        let might_enable_auth = synod_primitives::internal::might_enable_auth(command);
+        let might_enable_auth = synod_primitives::might_enable_auth(command);
         Self { primitive: command.primitive, class, only_creates, might_enable_auth, closes: None }
     }
 }

@@ -1,8 +1,7 @@
 //! Errors of disk operations.
 
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
 /// A result whose error is [`DiskError`].
 pub type Result<T, E = DiskError> = std::result::Result<T, E>;

@@ -1,6 +1,8 @@
 //! [`Disk`] on the file system of the host.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{
+    File, OpenOptions, TryLockError, {self},
+};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};

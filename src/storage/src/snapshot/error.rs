@@ -11,7 +11,6 @@ pub type Result<T, E = SnapshotError> = std::result::Result<T, E>;
 
 /// An error while writing, reading or receiving a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum SnapshotError {
     /// The disk failed.
     #[error(transparent)]

@@ -54,7 +54,7 @@ impl Preloaded {
 pub enum DamagedFiles {
     /// As [`SnapshotStore::newest`].
     Rejected,
-    /// As [`newest_despite_files`](crate::internal::newest_despite_files).
+    /// As [`newest_despite_files`](crate::newest_despite_files).
     Accepted,
 }
 

@@ -4,7 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::error::{Result, SnapshotError};
-use super::files::{self, Files};
+use super::files::{
+    Files, {self},
+};
 use super::temporary::TemporaryFile;
 use super::{SnapshotFile, SnapshotId, SnapshotReader};
 use crate::disk::{Disk, DiskFile};

@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use super::error::{Result, SnapshotError};
 use super::files::Files;
-use super::temporary;
-use super::{SnapshotId, SnapshotMeta, SnapshotReader, SnapshotReceiver, SnapshotWriter};
+use super::{SnapshotId, SnapshotMeta, SnapshotReader, SnapshotReceiver, SnapshotWriter, temporary};
 use crate::disk::{Disk, remove_if_exists};
 use crate::formats::{SNAPSHOT_VERSION, SNAPSHOT_WITH_FILES_VERSION};
-use crate::internal::{DamagedFiles, verify_content};
 use crate::state::{ChunkDir, StateSnapshot};
+use crate::{DamagedFiles, verify_content};
 
 /// Size in bytes at which a block of records is written.
 const BLOCK_BYTES: usize = 256 * 1024;

@@ -9,8 +9,8 @@ use synod_effort::by_effort;
 
 use super::*;
 use crate::disk::{Disk, DiskErrorKind, Operation, RealDisk, SimDisk};
-use crate::internal::{DamagedFiles, Preloaded, preload_newest};
 use crate::state::{KeyRange, MemoryStore, StateRead, StateStore, Table};
+use crate::{DamagedFiles, Preloaded, preload_newest};
 
 const DIR: &str = "/snapshots";
 

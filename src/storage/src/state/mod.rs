@@ -49,8 +49,7 @@ impl Fault {
         Self(format!("{}{detail}", Self::OF_FILE))
     }
 
-    /// Internal: whether a file could not be read. Another attempt can succeed, after a repair or without one.
-    #[doc(hidden)]
+    /// Whether a file could not be read. Another attempt can succeed, after a repair or without one.
     pub fn is_of_file(&self) -> bool {
         self.0.starts_with(Self::OF_FILE)
     }
@@ -186,17 +185,15 @@ pub trait StateRead {
     /// Returns the last key in a range of [`Table::Archive`] and the length of its value, without reading the value.
     fn last_archived(&self, range: KeyRange) -> Option<(Blob, usize)>;
 
-    /// Internal: returns the last key in a range, without reading its value.
-    #[doc(hidden)]
+    /// Returns the last key in a range, without reading its value.
     fn last_key(&self, table: Table, range: KeyRange) -> Option<Blob> {
         self.keys(table, range).last()
     }
 
-    /// Internal: the value of a key, to be read later. The engines of this crate do not access the disk for it.
+    /// The value of a key, to be read later. The engines of this crate do not access the disk for it.
     ///
     /// # Errors
     /// [`Fault`] if the engine cannot read.
-    #[doc(hidden)]
     fn piece(&self, table: Table, key: &[u8]) -> Result<Option<Piece>, Fault> {
         Ok(self.get(table, key)?.map(|value| Piece::in_memory(table, key, value)))
     }
@@ -218,9 +215,8 @@ pub trait StateRead {
         pairs.map(|(_, value)| disk_bytes(Table::Payloads, value.len())).sum()
     }
 
-    /// Internal: the size of the pairs with a prefix of up to 9 bytes, in [`Table::Data`] or a table with files. The engines of this
+    /// The size of the pairs with a prefix of up to 9 bytes, in [`Table::Data`] or a table with files. The engines of this
     /// crate do not scan them.
-    #[doc(hidden)]
     fn size(&self, table: Table, prefix: &[u8]) -> Size {
         let pairs = self.scan(table, KeyRange::prefix(prefix)).map_while(Result::ok);
         pairs.map(|(key, value)| Size::of_pair(table, &key, value.len())).fold(Size::default(), Size::plus)
@@ -257,11 +253,10 @@ pub trait StateStore: StateRead + Send {
         read_and_write(self, table, key, value)
     }
 
-    /// Internal: removes the pairs in a range, and passes each key and value to `deleted`, in key order.
+    /// Removes the pairs in a range, and passes each key and value to `deleted`, in key order.
     ///
     /// # Errors
     /// [`Fault`] if the engine cannot read or write.
-    #[doc(hidden)]
     fn delete_pairs(&mut self, table: Table, range: KeyRange, deleted: Deleted<'_>) -> Result<(), Fault> {
         scan_and_delete(self, table, range, deleted)
     }
@@ -284,26 +279,22 @@ pub trait StateStore: StateRead + Send {
         Err(Fault("the engine cannot use the files of a snapshot".into()))
     }
 
-    /// Internal: how many keys were set or removed in this store. It differs between replicas.
-    #[doc(hidden)]
+    /// How many keys were set or removed in this store. It differs between replicas.
     fn writes(&self) -> u64 {
         0
     }
 
-    /// Internal: the tables with files, if the engine has them.
-    #[doc(hidden)]
+    /// The tables with files, if the engine has them.
     fn files(&self) -> Option<&FileTables> {
         None
     }
 
-    /// Internal: as [`StateStore::files`], for changes of the layout. They affect neither the content nor the hash.
-    #[doc(hidden)]
+    /// As [`StateStore::files`], for changes of the layout. They affect neither the content nor the hash.
     fn files_mut(&mut self) -> Option<&mut FileTables> {
         None
     }
 
-    /// Internal: an independent store with the same content, if the engine has files. O(1).
-    #[doc(hidden)]
+    /// An independent store with the same content, if the engine has files. O(1).
     fn fork(&self) -> Option<Box<dyn StateStore>> {
         None
     }

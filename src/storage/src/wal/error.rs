@@ -12,7 +12,6 @@ pub type Result<T, E = WalError> = std::result::Result<T, E>;
 
 /// An error of the write-ahead log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum WalError {
     /// The disk failed. The data that was being written might exist after a restart.
     #[error(transparent)]
@@ -55,7 +54,6 @@ pub enum WalError {
          or a backup, give up the last writes: delete journal-* in \"{}\", and restart the node",
         dir.display()
     )]
-    #[doc(hidden)]
     NotReplayed {
         /// The directory of the log.
         dir: PathBuf,

@@ -9,11 +9,14 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
 
-use super::segment::{self, PREPARING};
+use super::segment::{
+    PREPARING, {self},
+};
 use crate::disk::{Disk, DiskFile, Result, remove_if_exists};
 
 /// Number of bytes that are filled at once if a segment is needed and none is ready.

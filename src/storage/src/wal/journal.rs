@@ -24,7 +24,9 @@ use parking_lot::Mutex;
 use synod_types::{LogIndex, MemberId, Term};
 
 use super::error::{Result, WalError};
-use super::salvage::{self, Remains};
+use super::salvage::{
+    Remains, {self},
+};
 use super::{
     Batch, Entry, EntryKind, HardState, SnapshotMark, Wal, WalOptions, check, record, recovery, segment,
 };
@@ -103,7 +105,6 @@ impl Membership {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl Wal {
     /// Lets a journal make writes durable from now on.
     ///

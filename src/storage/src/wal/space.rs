@@ -22,11 +22,10 @@ pub struct LogSpace {
 
 /// The size of new segments while space is short. A larger record gets a segment of its own size.
 pub fn small_segment_bytes(segment_bytes: u64) -> u64 {
-    synod_types::internal::space::small_segment_bytes(segment_bytes).next_multiple_of(BLOCK_BYTES as u64)
+    synod_types::space::small_segment_bytes(segment_bytes).next_multiple_of(BLOCK_BYTES as u64)
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl Wal {
     /// The space, without I/O. It is exact after a write.
     pub fn space(&self) -> LogSpace {

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use super::record::{self, HEADER_BYTES};
+use super::record::{
+    HEADER_BYTES, {self},
+};
 use crate::disk::{Disk, DiskFile, Result};
 
 /// Number of bytes that are read at once, unless a record is larger.

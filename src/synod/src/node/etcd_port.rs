@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use synod_gateways::etcd::{FirstRevision, Settings};
-use synod_replica::internal::ClockKeyspace;
+use synod_replica::ClockKeyspace;
 
 use super::{Access, Arguments};
 

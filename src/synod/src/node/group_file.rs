@@ -9,11 +9,9 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail};
 use clap::{Arg, Args as _, FromArgMatches as _};
 use futures::future::select_all;
-use synod_machines::internal::{GroupFile, is_only_for_clients};
-use synod_machines::read_tls_dir;
-use synod_node::Node;
-use synod_node::internal::Hosting;
 use synod_cli::signals::SignalReceiver;
+use synod_machines::{GroupFile, is_only_for_clients, read_tls_dir};
+use synod_node::{Hosting, Node};
 use synod_types::{PartitionId, shortened};
 
 use super::Arguments;
@@ -199,7 +197,7 @@ impl Declared {
 
 #[cfg(test)]
 mod tests {
-    use synod_api::internal::{Host, node_options};
+    use synod_api::{Host, node_options};
 
     use super::*;
 

@@ -10,9 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, setpriority_process};
-use synod_backup::internal::{Needs, needs, record_failure};
-use synod_backup::{Credentials, Settings};
-use synod_machines::internal::is_due_by_report;
+use synod_backup::{Credentials, Needs, Settings, needs, record_failure};
+use synod_machines::is_due_by_report;
 use synod_node::{Config, Node, SystemClock};
 use synod_types::Clock as _;
 use tokio::process::Command;

@@ -15,7 +15,9 @@ use synod_api::Primitive;
 use synod_api::v1alpha1::PartitionGroup;
 use tokio::time::sleep;
 
-use super::snapshot::{self, Snapshot, TRIGGER};
+use super::snapshot::{
+    Snapshot, TRIGGER, {self},
+};
 use crate::control_plane::ControlPlane;
 use crate::kill_switch::{KillSwitch, Moment};
 use crate::proxy::{Decision, Proxy};

@@ -12,18 +12,15 @@ use synod_harness::eventually_blocking;
 use synod_harness::ports::unique_address;
 use synod_proto::admin::v1::admin_server::{Admin, AdminServer};
 use synod_proto::admin::v1::{
-    AddLearnerRequest, AddLearnerResponse, BootstrapRequest, BootstrapResponse, ConfigureRequest,
-    ConfigureResponse, DiscardRequest, DiscardResponse, MemberStatus, Phase, PrepareRequest, PrepareResponse,
-    PromoteRequest, PromoteResponse, RaiseFeatureLevelRequest, RaiseFeatureLevelResponse, RecoverRequest,
-    RecoverResponse, RemoveRequest, RemoveResponse, Replica, Role, SetLimitsRequest, SetLimitsResponse,
-    SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, StoredReplica,
-    TransferLeadershipRequest, TransferLeadershipResponse,
-};
-use synod_proto::admin::v1::{
-    BackupStatus, BeginEpochRequest, BeginEpochResponse, CreateBackupRequest, CreateBackupResponse,
-    DiscardLostRequest, DiscardLostResponse, ExportBackupRequest, ExportBackupResponse, PlanRestoreRequest,
-    PlanRestoreResponse, RestoreCut, RestorePlan, RestoreRequest, RestoreResponse, RevokeRequest,
-    RevokeResponse, SwapRequest, SwapResponse,
+    AddLearnerRequest, AddLearnerResponse, BackupStatus, BeginEpochRequest, BeginEpochResponse,
+    BootstrapRequest, BootstrapResponse, ConfigureRequest, ConfigureResponse, CreateBackupRequest,
+    CreateBackupResponse, DiscardLostRequest, DiscardLostResponse, DiscardRequest, DiscardResponse,
+    ExportBackupRequest, ExportBackupResponse, MemberStatus, Phase, PlanRestoreRequest, PlanRestoreResponse,
+    PrepareRequest, PrepareResponse, PromoteRequest, PromoteResponse, RaiseFeatureLevelRequest,
+    RaiseFeatureLevelResponse, RecoverRequest, RecoverResponse, RemoveRequest, RemoveResponse, Replica,
+    RestoreCut, RestorePlan, RestoreRequest, RestoreResponse, RevokeRequest, RevokeResponse, Role,
+    SetLimitsRequest, SetLimitsResponse, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
+    StoredReplica, SwapRequest, SwapResponse, TransferLeadershipRequest, TransferLeadershipResponse,
 };
 use synod_proto::primitive::v1::{Command, Query, command};
 use synod_proto::session::v1::session_server::{Session, SessionServer};

@@ -1,7 +1,9 @@
 //! The faults, and their repair.
 
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io::{
+    Read as _, {self},
+};
 use std::path::Path;
 
 use synod_tests::running::Paused;

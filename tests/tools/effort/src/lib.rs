@@ -2,10 +2,11 @@
 //!
 //! `short`, the default, uses few seeds, small data and short timers. `full` uses the numbers that
 //! find rare bugs, and the real limits and waits.
-#![doc(hidden)]
 #![allow(clippy::panic)]
 
-use std::env::{self, VarError};
+use std::env::{
+    VarError, {self},
+};
 use std::str::FromStr;
 
 /// Whether the tests run with the full effort.

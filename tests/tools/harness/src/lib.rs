@@ -6,7 +6,6 @@
 //! let group = Group::default().at_first_level().started(1).await.bootstrapped(1).await;
 //! eventually("the node is ready", async || check(http::get(address, "/readyz").await?, |it| it.status == 200)).await;
 //! ```
-#![doc(hidden)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod bootstrap;

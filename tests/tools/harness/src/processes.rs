@@ -1,6 +1,8 @@
 //! Nodes and other servers as processes.
 
-use std::fs::{self, File};
+use std::fs::{
+    File, {self},
+};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 

@@ -5,9 +5,13 @@
 
 use std::fmt;
 
-use serde::de::{self, DeserializeSeed, EnumAccess, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{
+    DeserializeSeed, EnumAccess, IgnoredAny, MapAccess, SeqAccess, Visitor, {self},
+};
 
-use super::parse::{self, Syntax};
+use super::parse::{
+    Syntax, {self},
+};
 use crate::validation::Step;
 
 /// A line and a column in characters: 1, 2, 3…

@@ -1,7 +1,9 @@
 //! Reads files, directories and standard input.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{
+    Read, {self},
+};
 use std::path::{Path, PathBuf};
 
 use super::FILE_BYTES_MAX;

@@ -6,9 +6,9 @@ use proptest::prelude::*;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::*;
-use crate::v1alpha1::StorageSpec;
+use crate::PrimitiveKind;
+use crate::v1alpha1::{DeletionPolicy, ProtocolType, StorageSpec, UpdateType};
 use crate::validation::PROBLEMS_MAX;
-use crate::{DeletionPolicy, PrimitiveKind, ProtocolType, UpdateType};
 
 fn problems(text: &str) -> Vec<String> {
     match read("f.yaml", text.as_bytes()) {

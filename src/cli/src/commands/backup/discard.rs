@@ -31,8 +31,7 @@ impl Arguments {
     pub(super) async fn run(self, printing: Printing) -> Result<(), Failure> {
         let location = self.secrets.location(&self.from);
         let name = self.branch.clone();
-        let until_ms =
-            blocking(move || synod_backup::internal::discard(&Repository::open(&location)?, &name)).await?;
+        let until_ms = blocking(move || synod_backup::discard(&Repository::open(&location)?, &name)).await?;
         let discarded = Discarded { branch: self.branch, until: format_time(until_ms) };
         let text = format!("discarded {}, which was written until {}", discarded.branch, discarded.until);
         printing.printer().result(&discarded, &text)

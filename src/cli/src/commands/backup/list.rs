@@ -2,8 +2,7 @@
 
 use indicatif::HumanBytes;
 use serde::Serialize;
-use synod_backup::internal::{Listed, list};
-use synod_backup::{BackupWindow, Repository, common_windows, format_time};
+use synod_backup::{BackupWindow, Listed, Repository, common_windows, format_time, list};
 
 use super::blocking;
 use super::leaders::Leaders;

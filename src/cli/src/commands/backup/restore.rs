@@ -6,12 +6,14 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
-use synod_api::v1alpha1::manifest::{self, Severity};
-use synod_api::{API_VERSION, LATEST, PARTITIONS_MAX};
-use synod_backup::internal::source_warning;
-use synod_backup::{Credentials, Repository, format_time};
+use synod_api::API_VERSION;
+use synod_api::v1alpha1::manifest::{
+    Severity, {self},
+};
+use synod_api::v1alpha1::{LATEST, PARTITIONS_MAX};
+use synod_backup::{Credentials, Repository, format_time, source_warning};
 use synod_client::controller::Group;
-use synod_proto::internal::restore_progress;
+use synod_proto::restore_progress;
 use tokio::time::{Instant, sleep};
 
 use super::blocking;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use synod_api::LATEST;
+use synod_api::v1alpha1::LATEST;
 use synod_backup::{Credentials, Location};
 
 use crate::input;

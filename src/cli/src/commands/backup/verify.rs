@@ -51,7 +51,7 @@ impl Arguments {
         let verify = blocking(move || {
             let repository = Repository::open(&source.location())?;
             let (id, time_ms) = (source.id.as_deref(), source.time.0);
-            synod_backup::internal::verify(&repository, id, time_ms, &path, &mut progress_display())
+            synod_backup::verify(&repository, id, time_ms, &path, &mut progress_display())
         });
         let (synod_backup::Verified { plan, partitions, is_recorded, .. }, warnings) =
             Stop::new()?.or(verify).await?;

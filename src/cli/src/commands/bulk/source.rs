@@ -4,7 +4,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use synod_api::internal::decode_text;
+use synod_api::decode_text;
 
 use super::csv_format::Table;
 use super::entry::{Columns, Entry, Numbered, Row};

@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use serde::de::{self, Deserialize as _, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{
+    Deserialize as _, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor, {self},
+};
 use serde_json::json;
 use serde_yaml::Value;
 use synod_api::v1alpha1::manifest::DOCUMENT_BYTES_MAX;
@@ -29,7 +31,7 @@ pub(super) fn to_json(text: &str, columns: &Columns) -> Result<String, String> {
     }
     // The reader of manifests explains the mistakes in a file that a person has written, and bounds the expansion of aliases.
     if text.len() <= DOCUMENT_BYTES_MAX
-        && let Some(problem) = synod_api::internal::syntax_problem(text)
+        && let Some(problem) = synod_api::syntax_problem(text)
     {
         let line = problem.location.and_then(|at| at.line).unwrap_or(1);
         return Err(format!("line {line}: invalid YAML: {}", problem.message));

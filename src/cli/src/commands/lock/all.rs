@@ -4,8 +4,7 @@ use futures::FutureExt as _;
 use synod_client::ErrorCode;
 use synod_client::lock::{AcquireAll, Guard};
 
-use super::events;
-use super::exit_after_release;
+use super::{events, exit_after_release};
 use crate::commands::command_runner::{Held, Program, Signals};
 use crate::exit::{Exit, Failure};
 use crate::progress;

@@ -17,10 +17,11 @@ use super::command_runner::{Ended, Held, Program, Signals};
 use super::verbs::{Call, Verbs};
 use super::watching::Since;
 use crate::exit::{Exit, Failure};
-use crate::input;
-use crate::output::{self, Encoding, Printing, Row};
-use crate::progress;
+use crate::output::{
+    Encoding, Printing, Row, {self},
+};
 use crate::target::process_name;
+use crate::{input, progress};
 
 const EXAMPLES: &str = "\
 Examples:

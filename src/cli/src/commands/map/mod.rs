@@ -9,7 +9,9 @@ use serde::Serialize;
 use synod_client::map::Entry;
 
 use super::bulk::{Collection, Export, Import};
-use super::caches::{self, Limits};
+use super::caches::{
+    Limits, {self},
+};
 use super::collections::Part;
 use super::configure::Configure;
 use super::records::{Count, Number};

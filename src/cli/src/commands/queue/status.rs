@@ -8,7 +8,9 @@ use synod_client::queue::Summary;
 
 use crate::commands::outcomes::Outcomes;
 use crate::exit::Failure;
-use crate::output::{self, Printing, Row};
+use crate::output::{
+    Printing, Row, {self},
+};
 use crate::progress::notice;
 
 /// The number of messages, for output.

@@ -21,7 +21,9 @@ use super::verbs::{Call, Verbs};
 use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::ValueArgument;
-use crate::output::{self, Encoding, RecordValue, Row};
+use crate::output::{
+    Encoding, RecordValue, Row, {self},
+};
 
 /// Publish messages to streams, read them, and manage consumers.
 ///

@@ -7,7 +7,9 @@ use serde::Serialize;
 use synod_client::Stream;
 use synod_client::stream::Delivery;
 
-use crate::commands::receipts::{self, Rejection};
+use crate::commands::receipts::{
+    Rejection, {self},
+};
 use crate::exit::Failure;
 use crate::output::Printing;
 

@@ -1,7 +1,9 @@
 //! A resolver with a fixed list of addresses.
 
 use futures::StreamExt as _;
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use synod_types::{ErrorCode, SlotTable};
 
 use super::{PartitionTopology, Resolver, Topology};

@@ -21,7 +21,9 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{self, BoxFuture};
+use futures::future::{
+    BoxFuture, {self},
+};
 use futures::stream::BoxStream;
 use synod_types::{Application, PartitionId, SlotTable, Term};
 

@@ -47,8 +47,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use synod_proto::types::v1::LeaderHint;
-use synod_types::internal::Reason;
-use synod_types::{ErrorCode, Monotonic, REQUEST_BYTES_MAX, SessionId};
+use synod_types::{ErrorCode, Monotonic, REQUEST_BYTES_MAX, Reason, SessionId};
 use tokio::sync::oneshot;
 
 use self::backlog::Backlog;

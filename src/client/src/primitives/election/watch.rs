@@ -1,7 +1,9 @@
 //! The state of an election, from now on.
 
 use futures::StreamExt as _;
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use synod_types::{ErrorCode, Index};
 
 use super::candidacy::read;

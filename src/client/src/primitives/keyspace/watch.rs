@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 
 use futures::StreamExt as _;
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use synod_proto::keyspace::v1 as wire;
 use synod_proto::primitive::v1::query::Operation as Read;
-use synod_types::ErrorCode;
-use synod_types::internal::Reason;
+use synod_types::{ErrorCode, Reason};
 
 use super::{Change, Keys, Keyspace};
 use crate::error::{Error, Result};

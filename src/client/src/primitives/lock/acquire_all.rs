@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, select_all};
-use synod_transactions::internal::lock_order;
+use synod_transactions::lock_order;
 use synod_types::{ErrorCode, Monotonic};
 use tokio::task::JoinHandle;
 

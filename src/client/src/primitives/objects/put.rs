@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::{self, Stream};
+use futures::stream::{
+    Stream, {self},
+};
 use futures::{FutureExt as _, TryStreamExt as _};
 use sha2::{Digest as _, Sha256};
 use synod_proto::objects::v1 as wire;

@@ -28,7 +28,9 @@ use super::pages;
 use super::settlement::{Receipts, Settlement, Verdict};
 use super::versions::versioned;
 use crate::DeliveryFailure;
-use crate::clock::{self, millis};
+use crate::clock::{
+    millis, {self},
+};
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::{Handle, handle};

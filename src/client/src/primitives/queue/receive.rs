@@ -14,7 +14,9 @@ use crate::clock::millis;
 use crate::error::Result;
 use crate::handle::Handle;
 use crate::primitives::settlement::Receipts;
-use crate::primitives::waiting::{self, Answer, Outcome, Waits};
+use crate::primitives::waiting::{
+    Answer, Outcome, Waits, {self},
+};
 use crate::worker::{Source, Worker};
 
 /// A pending [`Queue::receive`](super::Queue::receive). Awaiting it returns the messages.

@@ -4,7 +4,9 @@
 
 use std::time::Duration;
 
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use synod_types::ErrorCode;
 

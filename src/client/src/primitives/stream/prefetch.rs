@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use futures::stream::{self, BoxStream};
+use futures::stream::{
+    BoxStream, {self},
+};
 use synod_types::Monotonic;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;

@@ -1,6 +1,6 @@
 //! Permissions, and the error message if one is missing.
 
-use synod_types::internal::Rule;
+use synod_types::Rule;
 
 /// An operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -99,7 +99,8 @@ async fn common_name_of_a_certificate_is_the_user() {
 
 #[tokio::test]
 async fn client_with_a_scope_is_no_user_of_etcd_and_each_caller_has_its_name() {
-    use synod_proto::admin::v1::{TopRequest, load_client::LoadClient};
+    use synod_proto::admin::v1::TopRequest;
+    use synod_proto::admin::v1::load_client::LoadClient;
     let server = TlsServer::start().await;
     let mut client = Clients::new(server.client("root", "all=delete"));
     let (_, alice) = client.with_users().await;

@@ -5,12 +5,11 @@
 
 use bytes::Bytes;
 use synod_protocol::SnapshotMetadata;
-use synod_replica::internal::take_batch;
 use synod_replica::machine::Machine;
-use synod_replica::{History, SnapshotJob};
-use synod_storage::internal::{Piece, open_foreign};
+use synod_replica::{History, SnapshotJob, take_batch};
 use synod_storage::snapshot::SnapshotReceiver;
 use synod_storage::state::{Fault, FileTables, MemoryStore, StateRead as _, StateStore as _};
+use synod_storage::{Piece, open_foreign};
 use synod_types::{Error, ErrorCode, MemberId};
 
 use super::{ReplicaDir, ReplicaDirError, check_content};

@@ -9,10 +9,12 @@ use bytes::Bytes;
 use synod_replica::machine::Machine;
 use synod_storage::disk::DiskErrorKind;
 use synod_storage::identity::{Identity, Stage};
-use synod_storage::internal::{Piece, PieceId, newest_despite_files, verify_content};
 use synod_storage::snapshot::{SnapshotError, SnapshotId, SnapshotReader};
 use synod_storage::state::{ChunkId, Fault};
-use synod_storage::wal::{self, LogChecker};
+use synod_storage::wal::{
+    LogChecker, {self},
+};
+use synod_storage::{Piece, PieceId, newest_despite_files, verify_content};
 use synod_types::{Error, ErrorCode, LogIndex};
 
 use super::{ReplicaDir, ReplicaDirError};
@@ -167,7 +169,6 @@ impl ReplicaDir {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl ReplicaDir {
     /// Whether [`ReplicaDir::open`] might rebuild a file of these pieces, because a snapshot does not refer to it.
     pub fn can_rebuild(&self, pieces: &[Piece]) -> bool {

@@ -25,12 +25,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use synod_protocol::{HardState, SnapshotMetadata, Start};
-use synod_replica::internal::Replayed;
 use synod_replica::machine::{Machine, feature_level_of, migration};
-use synod_replica::{BootstrapConfiguration, Features, History, PersistedState, SnapshotJob, recover};
+use synod_replica::{
+    BootstrapConfiguration, Features, History, PersistedState, Replayed, SnapshotJob, recover,
+};
 use synod_storage::disk::{Disk, DiskError, DiskErrorKind, Operation};
 use synod_storage::identity::{Identity, IdentityError, Stage};
-use synod_storage::internal::{DamagedFiles, newest_despite_files, preload_newest};
 use synod_storage::snapshot::{
     Newest, Progress, SectionSink, SnapshotError, SnapshotFile, SnapshotId, SnapshotMeta, SnapshotReader,
     SnapshotStore,
@@ -38,9 +38,11 @@ use synod_storage::snapshot::{
 use synod_storage::state::{
     ChunkDir, Fault, FileTables, FileThresholds, MemoryStore, StateSnapshot, StateStore as _,
 };
-use synod_storage::wal::{self, Batch, SnapshotMark, Wal, WalError, WalOptions};
-use synod_types::internal::Feature;
-use synod_types::{Error, ErrorCode, LogIndex, MemberId, Random};
+use synod_storage::wal::{
+    Batch, SnapshotMark, Wal, WalError, WalOptions, {self},
+};
+use synod_storage::{DamagedFiles, newest_despite_files, preload_newest};
+use synod_types::{Error, ErrorCode, Feature, LogIndex, MemberId, Random};
 
 pub use self::catch_up::{CatchUp, accept_snapshot};
 use self::damage::Findings;
@@ -119,7 +121,7 @@ impl From<ReplicaDirError> for Error {
 }
 
 impl ReplicaDirError {
-    /// The error for [`Input::SnapshotSaved`](synod_replica::internal::Input::SnapshotSaved). It is permanent only if the memory is damaged: files are repaired.
+    /// The error for [`Input::SnapshotSaved`](synod_replica::Input::SnapshotSaved). It is permanent only if the memory is damaged: files are repaired.
     pub fn of_saving(self) -> Error {
         match self {
             Self::Snapshot(SnapshotError::State(fault)) if !fault.is_of_file() => fault.into(),
@@ -592,7 +594,7 @@ impl ReplicaDir {
 }
 
 /// As [`ReplicaDir::open`], but saves no snapshot if the log has more than `log_bytes_max`. The state and the start of the protocol
-/// are then ahead of the snapshot, and the replica must [continue after](synod_replica::internal::Replica::continue_after) the
+/// are then ahead of the snapshot, and the replica must [continue after](synod_replica::Replica::continue_after) the
 /// replayed entries.
 ///
 /// # Errors
@@ -616,7 +618,7 @@ pub fn restart(
     Ok((opened, replayed))
 }
 
-/// Sets whether the next snapshots [save space](synod_replica::internal::Effect::SaveSnapshot).
+/// Sets whether the next snapshots [save space](synod_replica::Effect::SaveSnapshot).
 pub fn set_space_short(dir: &ReplicaDir, is_short: bool) {
     dir.is_space_short.store(is_short, Ordering::Relaxed);
     dir.chunks.set_space_short(is_short);

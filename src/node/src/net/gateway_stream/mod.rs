@@ -12,7 +12,9 @@ mod pings;
 #[cfg(test)]
 mod tests;
 
-use std::io::{self, IoSlice};
+use std::io::{
+    IoSlice, {self},
+};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 

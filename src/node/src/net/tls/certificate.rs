@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_grants::internal::ClientIdentity;
-use synod_grants::internal::revocations::Credential;
+use synod_grants::ClientIdentity;
+use synod_grants::revocations::Credential;
 use synod_proto::access::v1::{CallerKind, RevocationList};
 use synod_types::{Error, ErrorCode};
 use tokio_rustls::rustls::pki_types::CertificateDer;

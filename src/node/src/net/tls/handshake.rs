@@ -316,7 +316,7 @@ impl ServerConnection {
 
     /// The connection for a server of HTTP/2.
     pub(crate) fn corked(self) -> Self {
-        Self { transport: Box::new(synod_proto::internal::Corked::new(self.transport)), ..self }
+        Self { transport: Box::new(synod_proto::Corked::new(self.transport)), ..self }
     }
 }
 

@@ -6,7 +6,7 @@
 //! - `synod://<namespace>/<group>/etcd`: client of the group, on the port for etcd clients only.
 //! - `synod://<namespace>/<group>`: member of all partitions, and administrator.
 //!
-//! The URI of a client with a scope is none of these: see [`synod_grants::internal::ClientIdentity`].
+//! The URI of a client with a scope is none of these: see [`synod_grants::ClientIdentity`].
 
 use std::collections::BTreeSet;
 use std::fmt;

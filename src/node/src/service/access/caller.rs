@@ -8,9 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::Either;
 use synod_replica as replica;
-use synod_replica::internal::Input;
-use synod_types::internal::{EtcdPermission, advise_certificate};
-use synod_types::{AccessLevel, Error, ErrorCode};
+use synod_replica::Input;
+use synod_types::{AccessLevel, Error, ErrorCode, EtcdPermission, advise_certificate};
 use tokio::time::Instant;
 use tonic::Extensions;
 

@@ -18,7 +18,7 @@ impl Name {
 
     /// A client with a scope, or the common name of another certificate.
     pub(crate) fn of_certificate(name: &str) -> Self {
-        Self::new(&[synod_types::internal::CERTIFICATE_PREFIX, name].concat())
+        Self::new(&[synod_types::CERTIFICATE_PREFIX, name].concat())
     }
 
     /// A user of etcd that has sent its token.

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use synod_grants::CLOCK_SKEW;
-use synod_grants::internal::ClientIdentity;
-use synod_grants::internal::revocations::Credential;
+use synod_grants::revocations::Credential;
+use synod_grants::{CLOCK_SKEW, ClientIdentity};
 use synod_proto::access::v1::{CallerKind, Grant, SignedGrant};
 use synod_replica as replica;
 use synod_types::{AccessLevel, Error, ErrorCode};
@@ -16,7 +15,9 @@ use tokio::time::Instant;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::name::Name;
-use super::revocations::{self, Revoked};
+use super::revocations::{
+    Revoked, {self},
+};
 use crate::net::tls::{Credentials, Tls};
 
 /// Grants with a longer lifetime must be renewed after this time, too.

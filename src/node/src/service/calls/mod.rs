@@ -53,8 +53,7 @@ use synod_proto::session::v1::{Reply, reply};
 use synod_proto::types::v1::Error as WireError;
 use synod_proto::{ByName as _, EncodedCall};
 use synod_transactions::{locks_of_command, locks_of_query};
-use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode, Index, PrimitiveKind};
+use synod_types::{Error, ErrorCode, Index, PrimitiveKind, Reason};
 use tokio::time::timeout_at;
 use tonic::server::NamedService;
 use tonic::service::RoutesBuilder;
@@ -177,7 +176,7 @@ macro_rules! service {
         read { $($read:ident: $ReadRequest:ident -> $ReadResponse:ident = $query:ident,)* }
         $($other:tt)*
     ) => {
-        #[synod_proto::internal::service]
+        #[synod_proto::service]
         impl $Service for $crate::service::calls::UnaryService {
             type WatchStream = $crate::service::calls::answers::Answers<WatchResponse>;
             $(type ListStream = $crate::service::calls::answers::Answers<$ListResponse>;)?

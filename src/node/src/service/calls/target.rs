@@ -11,7 +11,7 @@ use synod_proto::primitive::v1::{
 };
 use synod_proto::session::v1::{Consistency, Query as SessionQuery, Reply, reply, request};
 use synod_proto::types::v1::Error as WireError;
-use synod_transactions::internal::fences;
+use synod_transactions::fences;
 use synod_types::{
     Application, Error, ErrorCode, PartitionId, PrimitiveId, PrimitiveKind, PrimitiveName, SlotTable,
 };

@@ -17,8 +17,7 @@ use synod_proto::admin::v1::Account;
 use synod_proto::primitive::v1::Create;
 use synod_proto::session::v1::{Request, reply};
 use synod_protocol::Role;
-use synod_replica::internal::Replica;
-use synod_replica::{ClientId, Tag};
+use synod_replica::{ClientId, Replica, Tag};
 use synod_types::{ErrorCode, Monotonic, PrimitiveId, PrimitiveKind};
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -2,8 +2,7 @@
 
 use std::cmp::Reverse;
 
-use synod_primitives::Environment;
-use synod_primitives::internal::{application_limit, stored_sizes};
+use synod_primitives::{Environment, application_limit, stored_sizes};
 use synod_proto::admin::v1::Account;
 use synod_proto::primitive::v1::Description;
 use synod_storage::state::StateRead;

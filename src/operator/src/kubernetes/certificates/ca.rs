@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use rcgen::SanType;
-use synod_controller::internal::ClientIdentity;
-use synod_controller::internal::certificates::{Issued, Signer, generate_ca, period};
+use synod_controller::certificates::{Issued, Signer, generate_ca, period};
+use synod_grants::ClientIdentity;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Subject;

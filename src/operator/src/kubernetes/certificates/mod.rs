@@ -24,8 +24,7 @@ pub(super) use self::credentials::{TlsCredentials, Validity};
 pub(super) use self::revocation_list::{
     REVOCATION_LIST, check_revocation_list, revocation_list, revokes_own_certificate,
 };
-pub(super) use self::source::PROPAGATION_SECONDS;
-pub(super) use self::source::Source;
+pub(super) use self::source::{PROPAGATION_SECONDS, Source};
 
 /// Annotation of a certificate Secret with the time of its last change, in seconds since 1970.
 const CHANGED_AT: &str = "synod.dev/certificates-since";

@@ -1,6 +1,6 @@
 //! Source of a certificate, and the next version to write. Pure.
 
-use synod_controller::internal::decide::rotation::{Current, Step, next};
+use synod_controller::decide::rotation::{Current, Step, next};
 
 use super::Subject;
 use super::ca::CertificateAuthority;

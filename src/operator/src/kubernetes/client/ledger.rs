@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use serde::{Deserialize, Serialize};
-use synod_controller::internal::ClientIdentity;
-use synod_controller::internal::revocations::Credential;
+use synod_controller::revocations::Credential;
+use synod_grants::ClientIdentity;
 use synod_proto::access::v1::{CallerKind, Revocation};
 
 use super::permissions::Permissions;

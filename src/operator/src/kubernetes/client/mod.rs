@@ -26,10 +26,9 @@ use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
 use synod_api::conditions::{READY, reasons};
-use synod_api::v1alpha1::{GroupClient, GroupClientStatus, PartitionGroup};
-use synod_api::{TlsType, names};
-use synod_controller::internal::revocations;
-use synod_controller::message;
+use synod_api::names;
+use synod_api::v1alpha1::{GroupClient, GroupClientStatus, PartitionGroup, TlsType};
+use synod_controller::{message, revocations};
 use synod_types::PartitionId;
 
 use self::ledger::{CLIENTS_MAX, Declared, Entry, Ledger, NAMES_MAX, is_revoked};

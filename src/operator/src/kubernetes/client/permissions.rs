@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use synod_api::v1alpha1::{ClientAccess, GroupClientSpec};
-use synod_controller::internal::ClientIdentity;
+use synod_grants::ClientIdentity;
 
 /// Values that allow the same are equal: an application is listed only if it has more than `access`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Resource as _, ResourceExt as _};
 use synod_api::labels;
 use synod_api::v1alpha1::{CommonMetadata, GroupClient};
-use synod_controller::internal::ClientIdentity;
+use synod_grants::ClientIdentity;
 
 use crate::kubernetes::certificates::{
     CaBundle, CertificateAuthority, PROPAGATION_SECONDS, TlsCredentials, certificate_secret, changed_at,

@@ -38,9 +38,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::runtime::controller::Action as Next;
 use kube::runtime::events::Recorder;
 use kube::{Client, Resource as _, ResourceExt as _};
-use synod_api::v1alpha1::{CommonMetadata, PartitionGroup};
-use synod_api::{REPLICAS_MAX, names};
-use synod_controller::internal::backup::Restores;
+use synod_api::names;
+use synod_api::v1alpha1::{CommonMetadata, PartitionGroup, REPLICAS_MAX};
+use synod_controller::backup::Restores;
 
 use self::apply::act::Rejected;
 use self::apply::bootstrap::BootstrapError;

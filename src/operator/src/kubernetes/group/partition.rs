@@ -4,11 +4,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use synod_controller::internal::decide::usage::Usage;
-use synod_controller::internal::membership::{
-    BootstrapConfiguration, Node, Nodes, Observation, Replica, Step,
-};
-use synod_controller::internal::sets::Placement;
+use synod_controller::decide::usage::Usage;
+use synod_controller::membership::{BootstrapConfiguration, Node, Nodes, Observation, Replica, Step};
+use synod_controller::sets::Placement;
 use synod_proto::admin::v1::BackupStatus;
 use synod_types::PartitionId;
 

@@ -1,4 +1,4 @@
-//! The [registers](synod_controller::internal::membership::register) of groups with protocol `Log`, in `status.configurations`.
+//! The [registers](synod_controller::membership::register) of groups with protocol `Log`, in `status.configurations`.
 //!
 //! - Only this module writes the field, on the condition that the group has the version that it has just read from the API
 //!   server. The reconciliation applies the rest of the status without the field, so it cannot overwrite it.
@@ -21,10 +21,11 @@ use kube::{Api, Resource as _, ResourceExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use synod_api::conditions::reasons;
-use synod_api::v1alpha1::PartitionGroup;
-use synod_api::{Configuration, ProtocolType};
-use synod_controller::internal::membership::Nodes;
-use synod_controller::internal::membership::register::{self, Poller, Verified};
+use synod_api::v1alpha1::{Configuration, PartitionGroup, ProtocolType};
+use synod_controller::membership::Nodes;
+use synod_controller::membership::register::{
+    Poller, Verified, {self},
+};
 use tokio::time::{interval, sleep, timeout};
 
 use super::apply::certificates;

@@ -1,7 +1,7 @@
 //! What one reconciliation knows about a group. Each stage adds to it.
 
 use synod_api::v1alpha1::{CanaryStatus, PartitionGroup};
-use synod_controller::internal::sets::Layout;
+use synod_controller::sets::Layout;
 
 use super::Scope;
 use super::apply::certificates::Certificates;

@@ -19,9 +19,9 @@ use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
 use synod_api::conditions::{READY, RETAINED, reasons};
-use synod_api::{Primitive, PrimitiveStatus, names};
-use synod_types::internal::{EtcdPermission, Reason};
-use synod_types::{Error, ErrorCode};
+use synod_api::v1alpha1::PrimitiveStatus;
+use synod_api::{Primitive, names};
+use synod_types::{Error, ErrorCode, EtcdPermission, Reason};
 
 use self::standing::{Obstacle, declares_too, overlooks, overrules, retains_too};
 use super::backoff::jittered;

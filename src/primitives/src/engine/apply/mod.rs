@@ -5,10 +5,11 @@ use prost::Message;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create, DeleteResponse, FenceGuard, MoveRequest};
 use synod_storage::state::{Fault, StateStore};
-use synod_types::internal::Feature;
-use synod_types::{Error, ErrorCode, LogTime, PrimitiveId, PrimitiveKind, SessionId};
+use synod_types::{Error, ErrorCode, Feature, LogTime, PrimitiveId, PrimitiveKind, SessionId};
 
-use crate::engine::account::{self, Account};
+use crate::engine::account::{
+    Account, {self},
+};
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::metered::Metered;
 use crate::engine::quota::Quota;
@@ -21,7 +22,9 @@ use crate::features::transfers::{TRANSFERS, Transfers};
 use crate::features::undo::{UNDOS, Undos};
 use crate::features::{cache, fences, moves, option_changes, versions};
 use crate::kinds::map;
-use crate::records::keys::{self, Timer};
+use crate::records::keys::{
+    Timer, {self},
+};
 use crate::records::{contents, purge};
 use crate::{Change, UnfinishedTransaction};
 
@@ -64,7 +67,6 @@ pub fn apply(
 ///
 /// # Errors
 /// [`Fault`] if the store fails: the replica must stop.
-#[doc(hidden)]
 pub fn apply_in_place(
     store: &mut dyn StateStore,
     environment: Environment<'_>,

@@ -126,7 +126,8 @@ fn next_deadline_returns_the_earliest_deadline() {
 
 #[test]
 fn first_use_with_options_is_rejected_and_leaves_nothing() {
-    use synod_proto::primitive::v1::{Options, options::OfType};
+    use synod_proto::primitive::v1::Options;
+    use synod_proto::primitive::v1::options::OfType;
     use synod_proto::stream::v1 as stream;
     let mut machine = Machine::new();
     let (primitive, create) = crate::testing::described(PrimitiveKind::Stream, "s");

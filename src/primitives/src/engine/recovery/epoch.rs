@@ -4,7 +4,7 @@
 //! nothing of it. A partition from before feature level 4 has no epoch until the first one begins.
 
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use super::{Gap, floor, read_number, skip_in_all, stored_floor, write_number};
 use crate::engine::apply::expect_no_rejection;

@@ -7,8 +7,7 @@
 pub(crate) mod epoch;
 
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
-use synod_types::internal::Feature;
-use synod_types::{PrimitiveId, PrimitiveKind};
+use synod_types::{Feature, PrimitiveId, PrimitiveKind};
 
 pub(crate) use self::epoch::begin_epoch;
 use crate::engine::apply::expect_no_rejection;

@@ -9,8 +9,9 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::queue::v1 as queue;
 use synod_proto::samples::SeededRandom;
-use synod_proto::{queue::v1 as queue, stream::v1 as stream};
+use synod_proto::stream::v1 as stream;
 use synod_types::{FeatureLevel, PrimitiveId, PrimitiveKind};
 
 use crate::testing::Machine;

@@ -27,8 +27,7 @@ pub(crate) use stats::stats;
 use prost::Message as _;
 use synod_proto::primitive::v1::Eviction;
 use synod_storage::state::{Blob, Fault, StateRead, StateStore, Table};
-use synod_types::PrimitiveId;
-use synod_types::internal::Feature;
+use synod_types::{Feature, PrimitiveId};
 
 use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;

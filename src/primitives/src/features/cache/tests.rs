@@ -211,7 +211,8 @@ proptest! {
 
 #[test]
 fn entry_that_can_never_fit_is_rejected_by_every_write() {
-    use map::v1::transact_request::{Operation as Numbered, operation::Operation as Part};
+    use map::v1::transact_request::Operation as Numbered;
+    use map::v1::transact_request::operation::Operation as Part;
     let (key, value) = (|| "k".to_owned(), || bytes::Bytes::from(vec![0; 100]));
     let put = map::v1::PutRequest { key: key(), value: value(), ..Default::default() };
     let operations = vec![Numbered { operation: Some(Part::Put(put.clone())), number: 0 }];

@@ -1,12 +1,13 @@
 //! The merge of keys with many elements: those of hashes and multimaps, and lists.
 
-use synod_types::LogTime;
-use synod_types::internal::Feature;
+use synod_types::{Feature, LogTime};
 
 use super::merge::{Step, Taken, exceeds_cache, ttl_ms};
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::features::cache;
-use crate::records::collection::{self, Collection};
+use crate::records::collection::{
+    Collection, {self},
+};
 use crate::records::keys::Record;
 use crate::records::tree::{Element, Place, Tree};
 

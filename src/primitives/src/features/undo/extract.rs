@@ -6,12 +6,13 @@ use bytes::Bytes;
 use synod_proto::map::v1::Transaction;
 use synod_proto::primitive::v1::{Description, FenceGuard, Usage, undo};
 use synod_storage::state::{Fault, KeyRange, StateStore, Table, pair_bytes};
-use synod_types::internal::Feature;
-use synod_types::{Error, ErrorCode, Index, LogTime, PrimitiveId, PrimitiveKind};
+use synod_types::{Error, ErrorCode, Feature, Index, LogTime, PrimitiveId, PrimitiveKind};
 
 use super::merge::Index as KeyIndex;
 use super::staging::TABLES;
-use super::times::{self, Shift};
+use super::times::{
+    Shift, {self},
+};
 use super::{layout, tokens};
 use crate::engine::apply::fire;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
@@ -19,7 +20,9 @@ use crate::engine::recovery::all_primitives;
 use crate::engine::split::end_transaction;
 use crate::engine::state_machine::state_machine;
 use crate::engine::timers::take_due;
-use crate::records::keys::{self, Record};
+use crate::records::keys::{
+    Record, {self},
+};
 
 /// The state of a partition in a backup, without anything in progress.
 pub struct Settled<'a> {

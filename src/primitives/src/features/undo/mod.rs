@@ -33,8 +33,7 @@ use synod_proto::primitive::v1::undo::{Begin, Commit, Raise, Step, Survey};
 use synod_proto::primitive::v1::undo_response::Clock;
 use synod_proto::primitive::v1::{Create, Undo, UndoResponse};
 use synod_storage::state::StateStore;
-use synod_types::internal::Feature;
-use synod_types::{ErrorCode, PrimitiveId, SessionId};
+use synod_types::{ErrorCode, Feature, PrimitiveId, SessionId};
 
 use self::layout::Way;
 pub(crate) use self::staging::Staged;
@@ -43,7 +42,9 @@ use crate::Change;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::recovery::epoch::epoch;
-use crate::engine::registry::{self, Lifetime};
+use crate::engine::registry::{
+    Lifetime, {self},
+};
 use crate::features::fences;
 use crate::records::deadlines;
 

@@ -14,7 +14,9 @@ use crate::engine::context::{Outcome, View};
 use crate::engine::query::Execute as _;
 use crate::engine::registry;
 use crate::features::fences;
-use crate::records::keys::{self, Record};
+use crate::records::keys::{
+    Record, {self},
+};
 
 /// The types that issue tokens, in the order of their IDs.
 const ISSUERS: [PrimitiveKind; 3] = [PrimitiveKind::Lock, PrimitiveKind::Election, PrimitiveKind::Semaphore];

@@ -4,8 +4,7 @@
 use bytes::Bytes;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{VersionRequest, VersionResponse};
-use synod_types::internal::Feature;
-use synod_types::{ErrorCode, PrimitiveKind};
+use synod_types::{ErrorCode, Feature, PrimitiveKind};
 
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::registry;

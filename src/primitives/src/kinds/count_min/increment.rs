@@ -5,7 +5,9 @@ use synod_proto::count_min::v1::{IncrementRequest, IncrementResponse};
 use super::table::Table;
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Outcome};
-use crate::features::sketch::{self, Blocks};
+use crate::features::sketch::{
+    Blocks, {self},
+};
 
 impl Apply for IncrementRequest {
     type Response = IncrementResponse;

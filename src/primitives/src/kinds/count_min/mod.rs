@@ -19,11 +19,10 @@ mod tests;
 
 use bytes::Bytes;
 use synod_proto::count_min::v1::Event;
-use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
-use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Usage, event};
 
 use self::table::Table;
 use crate::engine::apply::Apply as _;

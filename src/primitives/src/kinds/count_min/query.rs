@@ -5,7 +5,9 @@ use synod_proto::count_min::v1::{QueryRequest, QueryResponse};
 use super::table::Table;
 use crate::engine::context::{Outcome, View};
 use crate::engine::query::Execute;
-use crate::features::sketch::{self, Blocks};
+use crate::features::sketch::{
+    Blocks, {self},
+};
 
 impl Execute for QueryRequest {
     type Response = QueryResponse;

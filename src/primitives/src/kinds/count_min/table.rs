@@ -1,8 +1,7 @@
 //! The cells of a sketch: rows of 32-bit counts.
 
 use synod_proto::count_min::v1::Options;
-use synod_types::ErrorCode;
-use synod_types::internal::Feature;
+use synod_types::{ErrorCode, Feature};
 
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::features::sketch::{Blocks, Numbers, option};

@@ -17,7 +17,7 @@ use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Failure, Outcome, View};

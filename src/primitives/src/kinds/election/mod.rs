@@ -29,10 +29,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use synod_proto::election::v1::{Event, Term};
-use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
-use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Usage, event};
 use synod_types::{AccessLevel, Error};
 
 use self::state::Election;

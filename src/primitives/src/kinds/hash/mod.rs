@@ -21,11 +21,10 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use synod_proto::hash::v1::event::{Cleared, Deleted, Event as EventKind, Removed};
 use synod_proto::hash::v1::{Event, Field};
-use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
-use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Usage, event};
 use synod_types::{ErrorCode, LogTime};
 
 use crate::engine::apply::Apply as _;

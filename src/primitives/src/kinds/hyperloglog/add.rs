@@ -4,7 +4,9 @@ use synod_proto::hyperloglog::v1::{AddRequest, AddResponse};
 
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Outcome};
-use crate::features::sketch::{self, Numbers};
+use crate::features::sketch::{
+    Numbers, {self},
+};
 
 impl Apply for AddRequest {
     type Response = AddResponse;

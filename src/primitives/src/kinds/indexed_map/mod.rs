@@ -20,11 +20,10 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use synod_proto::indexed_map::v1::event::{Cleared, Event as EventKind, Removed};
 use synod_proto::indexed_map::v1::{Entry, Event};
-use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
-use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Usage, event};
 use synod_types::{ErrorCode, LogTime};
 
 use crate::engine::apply::Apply as _;
@@ -36,7 +35,9 @@ use crate::engine::timers::StoredTimer;
 use crate::features::options::SharedOptions;
 use crate::features::usage;
 use crate::records::deadlines;
-use crate::records::keys::{self, Record, Timer};
+use crate::records::keys::{
+    Record, Timer, {self},
+};
 
 /// The tags are persisted: they and their meaning never change.
 #[derive(Clone, Copy, PartialEq, prost::Message)]

@@ -9,7 +9,9 @@ use crate::engine::recovery;
 use crate::features::undo::Staged;
 use crate::features::undo::merge::{AT_ONCE, Index, Keys, Step, Taken, ttl_ms};
 use crate::features::undo::times::{Shift, Times, Translate, Translation};
-use crate::records::keys::{self, Record};
+use crate::records::keys::{
+    Record, {self},
+};
 
 fn at(view: &View<'_>, index: &[u8]) -> Outcome<Option<Stored>> {
     view.within(Header::read(view)?.contents).read(Record::Item, index, "entry")

@@ -6,11 +6,13 @@
 
 use prost::encoding::{decode_varint, encode_varint};
 use synod_storage::state::{Blob, Fault, KeyRange, Table};
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use super::history::Section;
 use crate::engine::context::{Context, Failure, Outcome, View};
-use crate::records::keys::{self, Record};
+use crate::records::keys::{
+    Record, {self},
+};
 
 /// The formats of a record.
 const SINGLE: u8 = 1;

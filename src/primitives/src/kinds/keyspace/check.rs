@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use synod_proto::etcd::etcdserverpb::request_op::Request;
 use synod_proto::etcd::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
-use synod_types::internal::Reason;
+use synod_types::Reason;
 
 use super::interval::{Interval, Intervals};
 use super::sort::Sorting;

@@ -2,8 +2,7 @@
 
 use synod_proto::keyspace::v1::{CompactRequest, CompactResponse, Options};
 use synod_storage::state::Table;
-use synod_types::internal::Feature;
-use synod_types::{ErrorCode, LogTime};
+use synod_types::{ErrorCode, Feature, LogTime};
 
 use super::history::{DELETION_BYTES, revision_of, versions_before};
 use super::record::{COMPACTION, Header, compacted, future};

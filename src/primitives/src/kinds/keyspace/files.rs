@@ -2,12 +2,16 @@
 
 use synod_proto::keyspace::v1::TransactRequest;
 use synod_proto::primitive::v1::command::Operation;
-use synod_storage::internal::PieceId;
+use synod_storage::PieceId;
 use synod_storage::state::Table;
 
 use super::budget::Budget;
-use super::history::{self, Section};
-use super::moves::{self, Move};
+use super::history::{
+    Section, {self},
+};
+use super::moves::{
+    Move, {self},
+};
 use super::record::Header;
 use super::{Keyspace, compact, range, transact};
 use crate::engine::context::{Context, Failure, Outcome, View};

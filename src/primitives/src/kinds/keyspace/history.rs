@@ -10,7 +10,9 @@ use synod_types::PrimitiveId;
 use super::interval::{Interval, successor};
 use super::record::key_value;
 use crate::engine::context::{Context, Outcome, View};
-use crate::records::keys::{self, InlineKey, Record};
+use crate::records::keys::{
+    InlineKey, Record, {self},
+};
 
 /// The parts of a keyspace in `Archive`. The numbers are persisted: they never change.
 #[derive(Clone, Copy)]

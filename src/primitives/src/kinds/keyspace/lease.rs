@@ -11,13 +11,14 @@ use synod_proto::keyspace::v1::{
     record,
 };
 use synod_storage::state::Blob;
-use synod_types::LogTime;
-use synod_types::internal::{Feature, Reason};
+use synod_types::{Feature, LogTime, Reason};
 
 use super::budget::Budget;
 use super::history;
 use super::interval::successor;
-use super::long_write::{self, LongWrite};
+use super::long_write::{
+    LongWrite, {self},
+};
 use super::record::{Header, Lease};
 use super::users::Access;
 use super::write::{Writer, of_lease};

@@ -8,10 +8,11 @@
 
 use synod_proto::keyspace::v1::state_response::State;
 use synod_proto::keyspace::v1::{FreezeRequest, FreezeResponse, StateRequest, StateResponse};
-use synod_types::ErrorCode;
-use synod_types::internal::{Feature, Reason};
+use synod_types::{ErrorCode, Feature, Reason};
 
-use super::moves::{self, Move};
+use super::moves::{
+    Move, {self},
+};
 use super::record::Header;
 use super::{age, long_write};
 use crate::engine::apply::Apply;

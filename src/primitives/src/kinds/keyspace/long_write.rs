@@ -9,8 +9,7 @@ use prost::Message as _;
 use synod_proto::etcd::etcdserverpb::response_op::Response;
 use synod_proto::etcd::etcdserverpb::{DeleteRangeResponse, RequestOp, ResponseOp};
 use synod_proto::keyspace::v1::{RevokeLeaseResponse, TransactResponse};
-use synod_types::internal::Reason;
-use synod_types::{Index, Sequence, SessionId};
+use synod_types::{Index, Reason, Sequence, SessionId};
 
 use super::record::Header;
 use super::write::Writer;

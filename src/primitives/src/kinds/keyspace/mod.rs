@@ -68,11 +68,10 @@ use synod_proto::etcd::etcdserverpb::TxnRequest;
 use synod_proto::etcd::etcdserverpb::request_op::Request;
 use synod_proto::keyspace::v1::import_request::Step;
 use synod_proto::keyspace::v1::{ChangeUsersRequest, Event, TransactRequest};
-use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
-use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Usage, event};
 use synod_types::AccessLevel;
 
 pub(crate) use self::long_write::SUBKEY as LONG_WRITE;

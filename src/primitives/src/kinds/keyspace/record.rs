@@ -2,8 +2,7 @@
 
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_storage::state::Blob;
-use synod_types::LogTime;
-use synod_types::internal::Reason;
+use synod_types::{LogTime, Reason};
 
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;

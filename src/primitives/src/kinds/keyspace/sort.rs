@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use synod_proto::etcd::etcdserverpb::RangeRequest;
 use synod_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use synod_proto::etcd::mvccpb::KeyValue;
-use synod_types::internal::Reason;
+use synod_types::Reason;
 
 use crate::engine::context::{Failure, Outcome, View};
 use crate::engine::metered;

@@ -15,11 +15,13 @@ use synod_proto::etcd::etcdserverpb::{
 };
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1::{TransactRequest, TransactResponse};
-use synod_types::internal::{Feature, Reason};
+use synod_types::{Feature, Reason};
 
 use super::budget::Budget;
 use super::interval::Interval;
-use super::long_write::{self, LongWrite, Rest};
+use super::long_write::{
+    LongWrite, Rest, {self},
+};
 use super::range::whole;
 use super::record::Header;
 use super::users::Access;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use synod_proto::etcd::mvccpb::KeyValue;
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use super::record::Header;
 use super::{age, change_log, history};

@@ -20,12 +20,10 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use synod_proto::list::v1::event::Event as EventKind;
 use synod_proto::list::v1::{Event, RemoveRequest};
-use synod_proto::primitive::v1::Transferred;
-use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
-use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Transferred, Usage, event};
 use synod_types::ErrorCode;
 
 use crate::engine::apply::Apply as _;

@@ -2,8 +2,7 @@
 
 use synod_proto::lock::v1::acquire_response::{Granted, Outcome as AcquireOutcome, Queued};
 use synod_proto::lock::v1::{AcquireRequest, AcquireResponse, Mode};
-use synod_types::internal::Reason;
-use synod_types::{ErrorCode, Fence, SessionId};
+use synod_types::{ErrorCode, Fence, Reason, SessionId};
 
 use super::record::{Holder, Request, State, Waiter};
 use super::recover;

@@ -67,10 +67,9 @@ mod tests;
 use bytes::Bytes;
 use synod_proto::lock::v1::event::Event as EventKind;
 use synod_proto::lock::v1::{AcquireRequest, Event};
-use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
-use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Usage, event};
 use synod_types::{AccessLevel, Error, ErrorCode, Fence};
 
 use self::record::Owner;

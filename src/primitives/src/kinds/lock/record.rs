@@ -2,8 +2,7 @@
 
 use synod_proto::lock::v1::Mode;
 use synod_storage::state::Fault;
-use synod_types::internal::Feature;
-use synod_types::{Fence, LogTime, SessionId};
+use synod_types::{Feature, Fence, LogTime, SessionId};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::timers::StoredTimer;

@@ -6,7 +6,9 @@ use synod_types::Fence;
 use super::record::{Header, Holder, Lease, Request, State, Waiter};
 use super::transition::Transition;
 use crate::engine::context::{Context, Failure, Outcome};
-use crate::records::keys::{self, Timer};
+use crate::records::keys::{
+    Timer, {self},
+};
 
 /// The purpose of a timer. Persisted as the subkey of the timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

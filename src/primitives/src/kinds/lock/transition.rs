@@ -2,8 +2,7 @@
 
 use synod_proto::lock::v1::event::{Event as EventKind, GaveUp, Granted, Lost, Queued, Reason, Released};
 use synod_proto::primitive::v1::options::OfType;
-use synod_types::Fence;
-use synod_types::internal::Feature;
+use synod_types::{Feature, Fence};
 
 use super::record::{Header, Holder, Lease, Request, Share, State, Waiter};
 use super::timer::Purpose;

@@ -34,12 +34,11 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use synod_proto::map::v1::event::{Event as EventKind, Inserted, Removed, Updated};
 use synod_proto::map::v1::{Event, Versioned};
-use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
-use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::primitive::v1::scan::Operation as Scan;
+use synod_proto::primitive::v1::{Usage, event};
 use synod_types::{ErrorCode, LogTime, PrimitiveKind, Version};
 
 use crate::engine::apply::Apply as _;

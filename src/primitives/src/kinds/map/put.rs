@@ -1,7 +1,7 @@
 //! `map put`: creates or replaces an entry, optionally only if it has an expected version.
 
 use synod_proto::map::v1::{PutRequest, PutResponse};
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use super::{Plan, Step, Write};
 use crate::engine::apply::Apply;

@@ -7,8 +7,7 @@ use synod_proto::map::v1::transact_request::Operation;
 use synod_proto::map::v1::transact_request::operation::Operation as OperationKind;
 use synod_proto::map::v1::transact_response::Result as OperationResult;
 use synod_proto::map::v1::{ReadRequest, TransactRequest, TransactResponse};
-use synod_types::ErrorCode;
-use synod_types::internal::Feature;
+use synod_types::{ErrorCode, Feature};
 
 use super::{Plan, Step, check, insert, put, remove, update};
 use crate::engine::apply::Apply;

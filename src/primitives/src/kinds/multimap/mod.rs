@@ -18,11 +18,10 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use synod_proto::multimap::v1::Event;
 use synod_proto::multimap::v1::event::{Cleared, Event as EventKind, Replaced};
-use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
-use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Usage, event};
 use synod_types::LogTime;
 
 use crate::engine::apply::Apply as _;

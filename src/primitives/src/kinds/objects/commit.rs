@@ -2,8 +2,7 @@
 
 use synod_proto::objects::v1::event::{Event as EventKind, Stored as StoredEvent};
 use synod_proto::objects::v1::{CommitRequest, CommitResponse};
-use synod_types::ErrorCode;
-use synod_types::internal::Feature;
+use synod_types::{ErrorCode, Feature};
 
 use super::record::{Stored, Upload};
 use super::transition::Transition;

@@ -6,8 +6,7 @@
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::queue::v1::event::{Discarded, Event as EventKind};
 use synod_proto::queue::v1::{Options, SetPausedRequest, SetPausedResponse};
-use synod_types::LogTime;
-use synod_types::internal::Feature;
+use synod_types::{Feature, LogTime};
 
 use super::lookup::Found;
 use super::record::Header;

@@ -4,13 +4,15 @@
 
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::queue::v1::event::{DeadLettered, Event as EventKind};
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use super::delays::Delay;
 use super::record::{Header, Stored};
 use super::transition::Transition;
 use crate::engine::context::{Context, Outcome, decode};
-use crate::features::failures::{self, Cause};
+use crate::features::failures::{
+    Cause, {self},
+};
 use crate::features::outcomes::End;
 use crate::records::keys::Record;
 

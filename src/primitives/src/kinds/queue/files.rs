@@ -6,7 +6,7 @@ use synod_proto::primitive::v1::TransferRequest;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::transfer_request::Step;
 use synod_proto::queue::v1::event::{Discarded, Event as EventKind};
-use synod_storage::internal::PieceId;
+use synod_storage::PieceId;
 
 use super::Queue;
 use super::lookup::Found;
@@ -15,7 +15,9 @@ use super::transition::Transition;
 use crate::engine::context::{Context, Outcome, View};
 use crate::engine::files::WithFiles;
 use crate::engine::state_machine::StateMachine as _;
-use crate::records::keys::{self, Record};
+use crate::records::keys::{
+    Record, {self},
+};
 
 impl WithFiles for Queue {
     /// A move copies its value.

@@ -52,16 +52,14 @@ mod tests;
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
-use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::primitive::v1::transfer_request::Step;
-use synod_proto::primitive::v1::{TransferRequest, Transferred};
+use synod_proto::primitive::v1::{TransferRequest, Transferred, Usage, event};
 use synod_proto::queue::v1::event::Event as EventKind;
 use synod_proto::queue::v1::{Event, MessageRecord, PopRequest};
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use self::record::{Header, Stored};
 pub(crate) use self::suspects::excuse_running;

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use synod_proto::primitive::v1::{DeliveryCounts, DeliveryFailure};
 use synod_proto::queue::v1::{Message, MessageHeader, MessageRecord};
-use synod_storage::internal::Piece;
+use synod_storage::Piece;
 use synod_storage::state::Table;
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use super::controls::Controls;
 use super::suspects::Separation;
@@ -13,7 +13,9 @@ use crate::engine::context::{Context, Environment, Failure, Outcome, View, decod
 use crate::engine::references::Payloads;
 use crate::engine::timers::StoredTimer;
 use crate::features::blame::Blame;
-use crate::records::keys::{self, Record};
+use crate::records::keys::{
+    Record, {self},
+};
 
 /// The order of the first message. Later messages have greater numbers, and messages at the front have smaller ones.
 pub(super) const MIDDLE: u64 = 1 << 63;

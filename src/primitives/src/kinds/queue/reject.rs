@@ -2,7 +2,7 @@
 
 use synod_proto::queue::v1::event::{Event as EventKind, Returned};
 use synod_proto::queue::v1::{RejectRequest, RejectResponse};
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use super::checks;
 use super::delays::Delay;
@@ -10,7 +10,9 @@ use super::transition::Transition;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
-use crate::features::failures::{self, Cause};
+use crate::features::failures::{
+    Cause, {self},
+};
 use crate::features::outcomes::End;
 
 impl Apply for RejectRequest {

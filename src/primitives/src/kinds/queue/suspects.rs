@@ -7,14 +7,18 @@
 //! Record in the contents: [`TRIALS`].
 
 use bytes::Bytes;
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use super::ids;
-use super::record::{self, Header, MIDDLE, Stored, TRIALS};
+use super::record::{
+    Header, MIDDLE, Stored, TRIALS, {self},
+};
 use super::transition::{RECEIPTS_MAX, Transition};
 use crate::engine::context::{Context, Outcome, decode};
 use crate::engine::quota;
-use crate::features::blame::{self, Admission, Blame, COMPANIONS_MAX, TURN_MAX, Trials};
+use crate::features::blame::{
+    Admission, Blame, COMPANIONS_MAX, TURN_MAX, Trials, {self},
+};
 use crate::features::waiting::Waiter;
 use crate::records::keys::Record;
 

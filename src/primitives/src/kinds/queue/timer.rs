@@ -3,7 +3,9 @@
 use synod_proto::queue::v1::event::{Event as EventKind, Returned};
 
 use super::controls::WAKE;
-use super::delays::{self, Delay};
+use super::delays::{
+    Delay, {self},
+};
 use super::lookup::Found;
 use super::record::Stored;
 use super::transition::{CONTINUE, Transition};
@@ -13,7 +15,9 @@ use crate::features::failures::{Cause, TIMED_OUT};
 use crate::features::leases;
 use crate::features::outcomes::End;
 use crate::records::deadlines;
-use crate::records::keys::{self, Record, Timer};
+use crate::records::keys::{
+    Record, Timer, {self},
+};
 
 /// Runs the action of a timer: `subkey` is the place of a waiting request, or empty for messages, or [`CONTINUE`], or
 /// names [unchecked](dead_letters::unchecked) messages.

@@ -6,8 +6,7 @@ use synod_proto::primitive::v1::event::Event as AnyEvent;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::queue::v1::event::{Cleared, DeadLettered, Delivered, Event as EventKind, Expired, GaveUp};
 use synod_proto::queue::v1::{Event, Message};
-use synod_types::LogTime;
-use synod_types::internal::Feature;
+use synod_types::{Feature, LogTime};
 
 use super::ids;
 use super::record::{Header, Stored};
@@ -16,8 +15,12 @@ use crate::engine::quota;
 use crate::engine::references::{Holder, Payloads};
 use crate::engine::timers::StoredTimer;
 use crate::features::blame::PASSED_MAX;
-use crate::features::failures::{self, Cause};
-use crate::features::outcomes::{self, End};
+use crate::features::failures::{
+    Cause, {self},
+};
+use crate::features::outcomes::{
+    End, {self},
+};
 use crate::features::waiting::Waiter;
 use crate::features::{fences, waiting};
 use crate::records::deadlines;

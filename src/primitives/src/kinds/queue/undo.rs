@@ -6,12 +6,11 @@ use synod_proto::primitive::v1::options::OfType;
 use synod_proto::queue::v1::event::{DeadLettered, Event as EventKind, Pushed};
 use synod_types::LogTime;
 
-use super::Queue;
 use super::delays::Delay;
-use super::ids;
 use super::lookup::Found;
 use super::record::{Header, ID, POSTPONED, RETRYING, Stored};
 use super::transition::Transition;
+use super::{Queue, ids};
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::features::undo::Staged;
 use crate::features::undo::merge::{Index, Keys, Step, Taken, ttl_ms};

@@ -3,7 +3,7 @@
 use synod_proto::queue::v1::{
     AddWindowsRequest, AddWindowsResponse, DuplicateWindow, ListWindowsRequest, ListWindowsResponse,
 };
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
 use super::record::{Header, ID};
 use super::transition::Transition;

@@ -19,12 +19,11 @@ mod tests;
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
-use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::primitive::v1::scan::Operation as Scan;
+use synod_proto::primitive::v1::{Usage, event};
 use synod_proto::set::v1::Event;
 use synod_proto::set::v1::event::{Event as EventKind, Removed};
 use synod_types::{LogTime, PrimitiveKind};

@@ -7,8 +7,7 @@ use synod_proto::stream::v1::{
     AcknowledgeRequest, AcknowledgeResponse, Acknowledgment, ExtendRequest, ExtendResponse, RejectRequest,
     RejectResponse,
 };
-use synod_types::LogTime;
-use synod_types::internal::Feature;
+use synod_types::{Feature, LogTime};
 
 use super::record::{Consumer, Details, Pending, Receipt};
 use super::transition::Transition;

@@ -6,15 +6,18 @@
 //! Records in the contents: `Delivered`, the pending messages by sequence number; `Removed` and `Retired`, the causes.
 
 use synod_proto::stream::v1::Acknowledgment;
-use synod_types::LogTime;
-use synod_types::internal::Feature;
+use synod_types::{Feature, LogTime};
 
-use super::record::{self, Consumer, Receipt};
+use super::record::{
+    Consumer, Receipt, {self},
+};
 use super::transition::Transition;
 use crate::engine::context::{Failure, Outcome, decode};
 use crate::engine::timers::StoredTimer;
 use crate::features::outcomes::End;
-use crate::records::keys::{self, Record, Timer};
+use crate::records::keys::{
+    Record, Timer, {self},
+};
 
 /// The subkey of the timer that continues.
 pub(super) const CLEANUP: &[u8] = b"c";

@@ -5,11 +5,14 @@ use synod_proto::stream::v1::{
     Acknowledgment, ConsumerOptions, CreateConsumerRequest, CreateConsumerResponse, DeleteConsumerRequest,
     DeleteConsumerResponse, Retention, Start,
 };
-use synod_types::internal::Feature;
-use synod_types::{ErrorCode, LogTime};
+use synod_types::{ErrorCode, Feature, LogTime};
 
-use super::limits::{self, LONGEST_MS, or};
-use super::record::{self, Consumer, Header};
+use super::limits::{
+    LONGEST_MS, or, {self},
+};
+use super::record::{
+    Consumer, Header, {self},
+};
 use super::transition::Transition;
 use super::{EXPIRY, delivery, envelope, subject, timer_of};
 use crate::engine::apply::Apply;

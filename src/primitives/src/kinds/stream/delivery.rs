@@ -8,12 +8,15 @@ use std::collections::BTreeSet;
 use prost::Message as _;
 use synod_proto::stream::v1::event::{Delivered, Event as EventKind, Failed, GaveUp};
 use synod_proto::stream::v1::{Acknowledgment, Delivery};
-use synod_types::LogTime;
-use synod_types::internal::Feature;
+use synod_types::{Feature, LogTime};
 
-use super::envelope::{self, Envelope};
+use super::envelope::{
+    Envelope, {self},
+};
 use super::limits::or;
-use super::record::{self, Consumer, Details, Pending, Receipt};
+use super::record::{
+    Consumer, Details, Pending, Receipt, {self},
+};
 use super::transition::{REQUEST_COST, Transition};
 use super::{CHANGES, DELIVERY, FAILURE, SERVICE, subject, timer_of};
 use crate::engine::context::Outcome;
@@ -21,9 +24,13 @@ use crate::engine::quota;
 use crate::engine::references::{Holder, Payloads};
 use crate::features::blame::PASSED_MAX;
 use crate::features::outcomes::End;
-use crate::features::waiting::{self, Waiter};
+use crate::features::waiting::{
+    Waiter, {self},
+};
 use crate::features::{failures, fences};
-use crate::records::keys::{self, Record};
+use crate::records::keys::{
+    Record, {self},
+};
 use crate::records::page::Page;
 
 /// Upper bound and default of the number of messages that are not acknowledged.

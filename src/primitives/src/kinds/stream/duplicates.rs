@@ -9,7 +9,9 @@ use super::record::Known;
 use super::transition::Transition;
 use crate::engine::context::{Failure, Outcome};
 use crate::engine::timers::StoredTimer;
-use crate::records::keys::{self, Record, Timer};
+use crate::records::keys::{
+    Record, Timer, {self},
+};
 
 /// Default duplicate window.
 const WINDOW_MS: u64 = 120_000;

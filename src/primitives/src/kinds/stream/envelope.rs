@@ -6,15 +6,18 @@
 use prost::Message as _;
 use synod_proto::stream::v1::Message;
 use synod_storage::state::{Blob, KeyRange, Table};
-use synod_types::LogTime;
-use synod_types::internal::Feature;
+use synod_types::{Feature, LogTime};
 
-use super::record::{self, Stored};
+use super::record::{
+    Stored, {self},
+};
 use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::metered;
 use crate::engine::references::Payloads;
 use crate::features::undo::times::Shift;
-use crate::records::keys::{self, Record};
+use crate::records::keys::{
+    Record, {self},
+};
 
 /// The store does not [count](synod_storage::state::pair_bytes) a suffix after this byte. No protobuf message starts with it.
 const UNCOUNTED: u8 = 0;

@@ -3,8 +3,7 @@
 //! A consumer with a maximum of deliveries or a trial has a timer that examines each delivery once, when its wait ends. At the first feature
 //! level, only the next fetch does that.
 
-use synod_types::LogTime;
-use synod_types::internal::Feature;
+use synod_types::{Feature, LogTime};
 
 use super::envelope;
 use super::record::{Consumer, Pending, Receipt};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use synod_proto::stream::v1::Message;
 use synod_proto::stream::v1::event::{Event as EventKind, Removed};
-use synod_storage::internal::PieceId;
+use synod_storage::PieceId;
 use synod_storage::state::Table;
 
 use super::record::{Header, Stored};
@@ -12,7 +12,9 @@ use super::transition::Transition;
 use super::{Stream, envelope};
 use crate::engine::context::{Context, Outcome, View};
 use crate::engine::files::WithFiles;
-use crate::records::keys::{self, Record};
+use crate::records::keys::{
+    Record, {self},
+};
 
 /// The size of a stored message without its subject and payload, approximately.
 const FRAMING_BYTES: usize = 14;

@@ -2,10 +2,14 @@
 //!
 //! A full stream removes a message with each new one. It reads its consumers only if one of them might be behind that message.
 
-use synod_types::internal::Feature;
+use synod_types::Feature;
 
-use super::envelope::{self, Envelope};
-use super::record::{self, Consumer};
+use super::envelope::{
+    Envelope, {self},
+};
+use super::record::{
+    Consumer, {self},
+};
 use super::subject;
 use super::transition::Transition;
 use crate::engine::context::{Outcome, decode};

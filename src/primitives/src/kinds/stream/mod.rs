@@ -47,11 +47,10 @@ mod tests;
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
-use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Usage, event};
 use synod_proto::stream::v1::Event;
 use synod_proto::stream::v1::event::{Deleted, Event as EventKind};
 
@@ -66,7 +65,9 @@ use crate::engine::files::WithFiles;
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
 use crate::features::waiting;
-use crate::records::keys::{self, Record, Timer};
+use crate::records::keys::{
+    Record, Timer, {self},
+};
 
 /// The key of events about messages, by which no request can be watched.
 const CHANGES: &str = "\0";

@@ -3,8 +3,7 @@
 use synod_proto::primitive::v1::MessageState;
 use synod_proto::stream::v1::{ListPendingRequest, ListPendingResponse, PendingMessage};
 use synod_storage::state::Blob;
-use synod_types::LogTime;
-use synod_types::internal::Feature;
+use synod_types::{Feature, LogTime};
 
 use super::record::{Consumer, Details, Header, Pending, Receipt};
 use super::transition::Transition;

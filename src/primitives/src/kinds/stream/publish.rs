@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use synod_proto::stream::v1::event::{Appended, Event as EventKind};
 use synod_proto::stream::v1::{Message, NewMessage, PublishRequest, PublishResponse, Published};
-use synod_types::internal::Feature;
-use synod_types::{ErrorCode, Limits};
+use synod_types::{ErrorCode, Feature, Limits};
 
 use super::transition::Transition;
 use super::{CHANGES, record, subject};

@@ -3,13 +3,17 @@
 use std::ops::Range;
 
 use synod_proto::stream::v1::{
-    self as wire, GetRequest, GetResponse, InfoRequest, InfoResponse, ListConsumersRequest,
-    ListConsumersResponse, ListRequest, ListResponse,
+    GetRequest, GetResponse, InfoRequest, InfoResponse, ListConsumersRequest, ListConsumersResponse,
+    ListRequest, ListResponse, {self as wire},
 };
 use synod_types::ErrorCode;
 
-use super::envelope::{self, Envelope};
-use super::record::{self, Consumer, Header};
+use super::envelope::{
+    Envelope, {self},
+};
+use super::record::{
+    Consumer, Header, {self},
+};
 use super::subject;
 use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::query::Execute;

@@ -7,8 +7,7 @@ use synod_proto::primitive::v1::DeliveryFailure;
 use synod_proto::stream::v1::{
     Delivery, ListFailedRequest, ListFailedResponse, RedriveRequest, RedriveResponse,
 };
-use synod_types::ErrorCode;
-use synod_types::internal::Feature;
+use synod_types::{ErrorCode, Feature};
 
 use super::record::{Consumer, Details, Header, Pending, Receipt};
 use super::transition::Transition;
@@ -16,9 +15,13 @@ use super::{consumers, envelope};
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::query::Execute;
-use crate::features::failures::{self, Cause};
+use crate::features::failures::{
+    Cause, {self},
+};
 use crate::features::outcomes::End;
-use crate::records::keys::{self, Record};
+use crate::records::keys::{
+    Record, {self},
+};
 use crate::records::page::Page;
 
 /// How many failures a consumer remembers. All replicas must use the same number.

@@ -7,14 +7,15 @@
 //! If an acknowledgment includes earlier messages, it would end those that were passed. Such a consumer parks nothing.
 
 use synod_proto::stream::v1::Acknowledgment;
-use synod_types::LogTime;
-use synod_types::internal::Feature;
+use synod_types::{Feature, LogTime};
 
 use super::delivery::Deliveries;
 use super::record::{Consumer, Details, Header, Pending, Receipt};
 use super::transition::Transition;
 use crate::engine::context::{Context, Outcome};
-use crate::features::blame::{self, Admission, Blame, COMPANIONS_MAX, TURN_MAX};
+use crate::features::blame::{
+    Admission, Blame, COMPANIONS_MAX, TURN_MAX, {self},
+};
 use crate::features::failures::{Cause, TIMED_OUT};
 use crate::features::outcomes::End;
 use crate::features::waiting::Waiter;

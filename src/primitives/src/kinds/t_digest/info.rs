@@ -3,7 +3,9 @@
 use synod_proto::t_digest::v1::{InfoRequest, InfoResponse};
 
 use super::estimate;
-use super::record::{self, Header};
+use super::record::{
+    Header, {self},
+};
 use crate::engine::context::{Outcome, View};
 use crate::engine::query::Execute;
 

@@ -2,7 +2,9 @@
 
 use synod_proto::t_digest::v1::{Digest, Options};
 
-use super::centroids::{self, COUNT_MAX, Centroid};
+use super::centroids::{
+    COUNT_MAX, Centroid, {self},
+};
 use crate::engine::context::{Context, Outcome, View};
 use crate::features::sketch::option;
 use crate::records::keys::Record;

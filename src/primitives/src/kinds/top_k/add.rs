@@ -10,7 +10,9 @@ use super::ranking;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
-use crate::features::sketch::{self, Blocks, Numbers};
+use crate::features::sketch::{
+    Blocks, Numbers, {self},
+};
 use crate::records::keys::Record;
 
 /// Maximum size of an item, so that the whole list fits into a response.

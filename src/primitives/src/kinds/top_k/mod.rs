@@ -20,11 +20,10 @@ mod ranking;
 mod tests;
 
 use bytes::Bytes;
-use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
-use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Usage, event};
 use synod_proto::top_k::v1::Event;
 
 use self::cells::Cells;

@@ -7,7 +7,9 @@ use std::ops::Range;
 
 use super::{Child, Node, Tree};
 use crate::engine::context::{Context, Outcome};
-use crate::records::keys::{self, Record};
+use crate::records::keys::{
+    Record, {self},
+};
 
 /// How many nodes one step removes or marks, without the children of the last one. All replicas must use the same number.
 const AT_ONCE: usize = 100;

@@ -1,7 +1,9 @@
 //! The parts of the simulated group that are specific to [`Raft`].
 
 use super::*;
-use crate::tests::lockstep::{self, Member, Simulated};
+use crate::tests::lockstep::{
+    Member, Simulated, {self},
+};
 
 pub(super) type Group = lockstep::Group<Raft>;
 

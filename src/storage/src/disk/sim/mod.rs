@@ -239,7 +239,6 @@ impl SimDisk {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl SimDisk {
     /// The part of the capacity that files take.
     pub fn used_bytes(&self) -> u64 {

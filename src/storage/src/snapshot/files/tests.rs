@@ -6,7 +6,7 @@ use synod_types::{LogIndex, Term};
 
 use super::*;
 use crate::disk::{Disk as _, DiskErrorKind, Operation, SimDisk};
-use crate::internal::newest_despite_files;
+use crate::newest_despite_files;
 use crate::snapshot::{Progress, SnapshotFile, SnapshotMeta};
 use crate::state::{FileThresholds, KeyRange, MemoryStore, StateRead as _, StateStore as _, Table};
 

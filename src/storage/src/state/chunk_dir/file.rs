@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use super::{ChunkDir, ChunkId};
-use crate::disk::{self, DiskFile};
+use crate::disk::{
+    DiskFile, {self},
+};
 use crate::state::{Blob, Fault, PieceId, piece};
 
 /// The bytes of a record before its key.

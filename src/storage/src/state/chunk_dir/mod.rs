@@ -23,11 +23,12 @@ pub(crate) use self::file::ChunkFile;
 pub(super) use self::file::{OpenFile, RECORD_HEADER_BYTES};
 pub use self::id::ChunkId;
 use super::{Fault, Piece, PieceId};
-use crate::disk::{self, Disk, DiskError, DiskErrorKind, DiskFile, remove_if_exists};
+use crate::disk::{
+    Disk, DiskError, DiskErrorKind, DiskFile, remove_if_exists, {self},
+};
 
 /// The sizes from which parts of a state are in files. They affect neither its hash nor its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FileThresholds {
     /// Size from which chunks of objects get a file, in bytes. Defaults to 64 KiB.
     pub chunk_bytes: u64,
@@ -319,7 +320,6 @@ impl ChunkDir {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl ChunkDir {
     /// All files of the state with [damage](ChunkDir::damage).
     pub fn damaged_files(&self) -> BTreeSet<ChunkId> {

@@ -10,7 +10,6 @@ use crate::disk;
 use crate::state::{Fault, KeyRange, Piece};
 
 /// Internal methods.
-#[doc(hidden)]
 impl FileTables {
     /// Removes the pairs that `target` does not have.
     ///

@@ -17,7 +17,6 @@ pub struct FileUsage {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl FileTables {
     /// Whether a read can access the disk.
     pub fn has_files(&self) -> bool {

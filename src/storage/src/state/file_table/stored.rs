@@ -100,7 +100,6 @@ impl FileTables {
 }
 
 /// Internal methods.
-#[doc(hidden)]
 impl FileTables {
     /// Sets a value of a table with files, or removes the key. Does not read the previous value.
     ///

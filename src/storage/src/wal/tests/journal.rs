@@ -6,7 +6,7 @@ use synod_effort::by_effort;
 use super::crash::{End, Run, Step, end, make_flaky, step};
 use super::*;
 use crate::disk::{DiskErrorKind, Operation};
-use crate::internal::{Journal, JournalSizes};
+use crate::{Journal, JournalSizes};
 
 const JOURNAL: &str = "/journal";
 const LOGS: usize = 3;

@@ -1,6 +1,8 @@
 //! The result of a check.
 
-use std::fmt::{self, Debug, Write as _};
+use std::fmt::{
+    Debug, Write as _, {self},
+};
 
 use super::operation::Operation;
 

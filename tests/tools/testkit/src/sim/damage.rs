@@ -1,11 +1,10 @@
 //! Damage that a running replica repairs: to the files of the state, and what the background check finds.
 
 use synod_node::Write;
-use synod_replica::DamagedFile;
-use synod_replica::internal::Input;
+use synod_replica::{DamagedFile, Input};
 use synod_storage::disk::Disk as _;
-use synod_storage::internal::{Piece, PieceId};
 use synod_storage::state::{KeyRange, Table};
+use synod_storage::{Piece, PieceId};
 
 use super::node::Mail;
 use super::plan::Fault;

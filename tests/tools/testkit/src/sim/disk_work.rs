@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_node::internal::{CatchUp, accept_snapshot, set_space_short};
-use synod_node::{ReplicaDirError, Write};
+use synod_node::{CatchUp, ReplicaDirError, Write, accept_snapshot, set_space_short};
 use synod_protocol::{Message, SnapshotMetadata};
-use synod_replica::SnapshotJob;
-use synod_replica::internal::Input;
+use synod_replica::{Input, SnapshotJob};
+use synod_storage::Piece;
 use synod_storage::disk::Operation;
-use synod_storage::internal::Piece;
 use synod_storage::snapshot::{SnapshotId, SnapshotReceiver};
 use synod_storage::state::ChunkId;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId};

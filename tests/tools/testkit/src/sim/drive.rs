@@ -6,9 +6,8 @@ use std::time::Duration;
 use synod_node::Write;
 use synod_proto::session::v1::reply;
 use synod_protocol::Message;
-use synod_replica::internal::{Effect, FitnessReport, Input};
-use synod_replica::{payload_bytes, wire};
-use synod_storage::internal::Piece;
+use synod_replica::{Effect, FitnessReport, Input, payload_bytes, wire};
+use synod_storage::Piece;
 use synod_types::{Error, MemberId, Monotonic, Position};
 
 use super::invariant_checker::Step;

@@ -13,7 +13,6 @@ use super::{Report, Scenario, expensive, moves, scripted};
 
 /// The subject of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Focus {
     /// The usual workload, on a partition that is full most of the time.
     FullPartition,
@@ -22,10 +21,8 @@ pub enum Focus {
     /// Map transactions over 2 or 3 partitions, during random faults. [`Report::answers`] counts the acknowledged ones.
     Transactions,
     /// The usual workload, while values are damaged on all replicas at once. [`Report::answers`] counts those that another one sent.
-    #[doc(hidden)]
     DamagedValues,
     /// A move from etcd into a keyspace, and a freeze. [`Report::answers`] counts the rejected steps of replaced runs.
-    #[doc(hidden)]
     KeyspaceMove,
 }
 

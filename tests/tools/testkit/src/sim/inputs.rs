@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use synod_replica::internal::Input;
+use synod_replica::Input;
 
 /// One list gives the names and an exhaustive match, so neither can lack a new input.
 macro_rules! inputs {

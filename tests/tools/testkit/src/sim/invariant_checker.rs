@@ -6,16 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_proto::session::v1::Request;
 use synod_protocol::{Entry, EntryKind, Membership, Persist, ProtocolKind, Start, Token};
-use synod_replica::internal::{Effect, Replica};
-use synod_replica::{BootstrapConfiguration, ClientId};
+use synod_replica::{BootstrapConfiguration, ClientId, Effect, Replica};
 use synod_storage::state::Fault;
-use synod_types::internal::Feature;
-use synod_types::{Error, LogIndex, MemberId, Monotonic, Quorums, SessionId};
+use synod_types::{Error, Feature, LogIndex, MemberId, Monotonic, Quorums, SessionId};
 
 use super::committed_log::{Committed, CommittedLog};
 use super::invariants::capacity::Capacity;
 use super::invariants::contents::Contents;
-use super::invariants::durable_commit;
 use super::invariants::election_safety::ElectionSafety;
 use super::invariants::ended_watches::EndedWatches;
 use super::invariants::exactly_once::Writes;
@@ -30,8 +27,8 @@ use super::invariants::monotonic::Progress;
 use super::invariants::state_limit::StateLimit;
 use super::invariants::timers::Timers;
 use super::invariants::{
-    Check, Violation, capacity, committed_entries, durability, eviction, exactly_once, quorums, state_hash,
-    work,
+    Check, Violation, capacity, committed_entries, durability, durable_commit, eviction, exactly_once,
+    quorums, state_hash, work,
 };
 use super::shadow::Shadow;
 use crate::oracle::ClockBound;

@@ -11,17 +11,23 @@ use synod_proto::map::v1::PutRequest;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::session::v1::{Request, reply};
 use synod_proto::types::v1::Member;
-use synod_protocol::raft::{self, Raft};
+use synod_protocol::raft::{
+    Raft, {self},
+};
 use synod_protocol::{Role, Start, Token};
-use synod_replica::internal::{Effect, Input, Replica};
 use synod_replica::machine::Machine;
-use synod_replica::{Admin, BootstrapConfiguration, ClientId, Configuration, Features, History, Options};
+use synod_replica::{
+    Admin, BootstrapConfiguration, ClientId, Configuration, Effect, Features, History, Input, Options,
+    Replica,
+};
 use synod_storage::state::MemoryStore;
 use synod_types::{
     Error, FeatureLevel, Limits, LogTime, MemberId, Monotonic, PartitionId, PrimitiveKind, SlotTable,
 };
 
-use super::direct::{self, Purpose, Target};
+use super::direct::{
+    Purpose, Target, {self},
+};
 use super::random::SeededRandom;
 use super::schedule::Schedule;
 

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use synod_node::LogWriter;
-use synod_node::internal::restart;
-use synod_replica::internal::Replica;
+use synod_node::{LogWriter, restart};
+use synod_replica::Replica;
 use synod_storage::identity::{Identity, Stage as IdentityStage};
 use synod_types::{Error, ErrorCode};
 

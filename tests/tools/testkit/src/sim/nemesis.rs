@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use synod_proto::session::v1::{Consistency, Query, Request, request};
-use synod_replica::Admin;
-use synod_replica::internal::Input;
+use synod_replica::{Admin, Input};
 use synod_storage::disk::{Disk as _, DiskErrorKind, Operation};
 use synod_types::Monotonic;
 

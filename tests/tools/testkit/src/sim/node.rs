@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use synod_node::{FileThresholds, LogWriter, ReplicaDir, Write};
 use synod_protocol::Message;
-use synod_replica::internal::{Damage, FitnessReport, Input, Replica};
-use synod_replica::{Admin, ClientId, Features, SnapshotJob};
+use synod_replica::{Admin, ClientId, Damage, Features, FitnessReport, Input, Replica, SnapshotJob};
+use synod_storage::Piece;
 use synod_storage::disk::SimDisk;
 use synod_storage::identity::Identity;
-use synod_storage::internal::Piece;
 use synod_types::{MemberId, Monotonic};
 
 use super::clock::NodeClock;
@@ -104,7 +103,7 @@ pub(super) enum Mail {
     Request(ClientId, synod_proto::session::v1::Request),
     PeerLost(usize),
     Admin(u64, Admin),
-    Swap(u64, synod_protocol::internal::Swap),
+    Swap(u64, synod_protocol::Swap),
     /// The payloads of replies, which another thread has read by now.
     Payloads(Vec<Piece>),
 }

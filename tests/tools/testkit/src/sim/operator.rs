@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_controller::internal::membership::{
+use synod_controller::membership::{
     Action, Location, Node as Observed, Observation, Replica, Step, plan_up_to, with_limits,
 };
 use synod_proto::admin::v1 as wire;
-use synod_protocol::internal::Swap;
+use synod_protocol::Swap;
 use synod_replica::Admin;
 use synod_types::{Error, Limits, MemberId, Monotonic};
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_protocol::Configuration;
-use synod_replica::internal::Input;
+use synod_replica::Input;
 use synod_types::MemberId;
 
 use super::node::Mail;

@@ -2,8 +2,8 @@
 
 use synod_node::ReplicaDir;
 use synod_proto::types::v1::Member;
-use synod_replica::internal::{Copies, Input, RepairHost, Replica};
-use synod_storage::internal::Piece;
+use synod_replica::{Copies, Input, RepairHost, Replica};
+use synod_storage::Piece;
 use synod_types::{LogIndex, MemberId};
 
 use super::invariants::{Check, Violation};

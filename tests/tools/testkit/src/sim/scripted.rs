@@ -291,7 +291,6 @@ impl ScriptedRun {
     }
 }
 
-#[doc(hidden)]
 impl ScriptedRun {
     /// The last committed membership entry, and whether a log has a later one.
     pub fn membership_step(&self) -> (u64, bool) {

@@ -1,8 +1,7 @@
 //! Client connections: they deliver in order and without loss until they break.
 
 use synod_proto::session::v1::{Request, request};
-use synod_replica::ClientId;
-use synod_replica::internal::Input;
+use synod_replica::{ClientId, Input};
 use synod_types::Monotonic;
 
 use super::network::Endpoint;

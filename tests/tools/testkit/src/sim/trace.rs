@@ -1,6 +1,8 @@
 //! The event log of a run, used to replay a seed and to verify that runs are deterministic.
 
-use std::fmt::{self, Write as _};
+use std::fmt::{
+    Write as _, {self},
+};
 
 use synod_types::Monotonic;
 

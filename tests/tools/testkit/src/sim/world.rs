@@ -8,8 +8,7 @@ use synod_primitives::{Placement, UnfinishedTransaction};
 use synod_proto::session::v1::reply;
 use synod_proto::types::v1::Member;
 use synod_protocol::{Configuration as ReplicationConfiguration, Message, ProtocolKind};
-use synod_replica::internal::FitnessReport;
-use synod_replica::{BootstrapConfiguration, ClientId, Configuration, Features, Tag};
+use synod_replica::{BootstrapConfiguration, ClientId, Configuration, Features, FitnessReport, Tag};
 use synod_storage::disk::SimDisk;
 use synod_types::{
     Error, Index, LogTime, MemberId, Monotonic, PartitionId, Position, Random as _, SlotTable,

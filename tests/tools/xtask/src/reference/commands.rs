@@ -1,7 +1,9 @@
 //! The page of the commands, from the definitions of the command line.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt::{
+    Write as _, {self},
+};
 
 use clap::{Arg, ArgAction, Command};
 
@@ -25,7 +27,7 @@ type Row = (String, String);
 
 /// Renders the page.
 pub(super) fn render() -> anyhow::Result<String> {
-    let program = synod::internal::program();
+    let program = synod::program();
     let mut counts = BTreeMap::<Row, usize>::new();
     for argument in listed(&program).flat_map(arguments).filter(|argument| argument.is_global_set()) {
         *counts.entry(row(argument)).or_default() += 1;

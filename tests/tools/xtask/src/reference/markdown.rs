@@ -1,6 +1,8 @@
 //! Writes lists, paragraphs and cells of tables.
 
-use std::fmt::{self, Write as _};
+use std::fmt::{
+    Write as _, {self},
+};
 
 use synod_types::ErrorCode;
 

@@ -1,6 +1,8 @@
 //! The page of the operations, from the `.proto` files with their comments, and from the error codes in `src/types`.
 
-use std::fmt::{self, Write as _};
+use std::fmt::{
+    Write as _, {self},
+};
 
 use anyhow::Context as _;
 use synod_proto::types::v1 as wire;

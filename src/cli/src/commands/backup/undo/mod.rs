@@ -6,8 +6,7 @@ mod transfer;
 
 use std::path::PathBuf;
 
-use synod_backup::internal::{Selection, backup_ids, can_undo, extract};
-use synod_backup::{Repository, format_time};
+use synod_backup::{Repository, Selection, backup_ids, can_undo, extract, format_time};
 use synod_client::{Group, PrimitiveKind};
 use synod_types::{Application, Error, ErrorCode, PrimitiveName};
 

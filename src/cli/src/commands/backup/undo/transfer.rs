@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use prost::Message as _;
-use synod_backup::internal::{Part, Share, token_record};
+use synod_backup::{Part, Share, token_record};
 use synod_client::internal::undo_step;
 use synod_client::{Group, PrimitiveKind};
 use synod_proto::primitive::v1::undo::{Add, Begin, Commit, Finish, Raise, Step, Survey};
@@ -16,7 +16,9 @@ use synod_proto::primitive::v1::{Create, FenceGuard, Undo, UndoResponse};
 use synod_types::{ErrorCode, PartitionId};
 
 use super::report::{Action, Primitive};
-use super::tokens::{self, Ceilings};
+use super::tokens::{
+    Ceilings, {self},
+};
 use crate::exit::Failure;
 use crate::progress;
 

@@ -13,7 +13,9 @@ use super::destination::Inventory;
 use super::dialog::Phase;
 use super::feed::Feed;
 use super::link::Link;
-use super::snapshot::{self, unreadable};
+use super::snapshot::{
+    unreadable, {self},
+};
 use super::verify::differs;
 use super::{Halt, Mover};
 use crate::commands::import::steps::Steps;

@@ -12,7 +12,7 @@ use synod_proto::keyspace::v1::r#move::Stage;
 use synod_proto::keyspace::v1::record::Item;
 use synod_proto::keyspace::v1::{ExportRequest, ExportResponse, ImportRequest, Move, StateResponse};
 use synod_proto::types::v1::Limits;
-use synod_types::internal::Reason;
+use synod_types::Reason;
 use tokio::time::{Instant, sleep};
 
 use super::{Halt, OUTAGE_MAX, RETRY_PAUSE};

@@ -16,7 +16,9 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::options::Options;
-use super::tls::{self, CertificateRequest, Subject};
+use super::tls::{
+    CertificateRequest, Subject, {self},
+};
 
 const PAGE_BYTES_MAX: usize = 1 << 20;
 

@@ -11,7 +11,9 @@ use tokio_rustls::rustls::ClientConfig;
 use super::difference::{Class, Difference};
 use super::options::Options;
 use super::protection::Protection;
-use super::tls::{self, Refusal};
+use super::tls::{
+    Refusal, {self},
+};
 use super::{Mover, admission};
 use crate::input;
 use crate::output::quoted;

@@ -5,11 +5,10 @@
 //! snapshots nor the entries, so a crash during this work repeats it.
 
 use synod_protocol::{Entry, EntryKind, raft};
-use synod_replica::SnapshotJob;
-use synod_replica::internal::Replayed;
 use synod_replica::machine::Machine;
+use synod_replica::{Replayed, SnapshotJob};
+use synod_storage::Backlog;
 use synod_storage::identity::Identity;
-use synod_storage::internal::Backlog;
 use synod_storage::state::Fault;
 use synod_storage::wal::WalOptions;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId};

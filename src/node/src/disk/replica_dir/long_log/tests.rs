@@ -14,12 +14,17 @@ use synod_proto::objects::v1::AppendRequest;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create};
 use synod_proto::types::v1::Member;
-use synod_replica::internal::{Effect, Input, Replica};
-use synod_replica::{BootstrapConfiguration, Configuration, FIRST_LEVEL, Features, Options};
-use synod_storage::disk::{self, DiskErrorKind, SimDisk};
+use synod_replica::{
+    BootstrapConfiguration, Configuration, Effect, FIRST_LEVEL, Features, Input, Options, Replica,
+};
+use synod_storage::disk::{
+    DiskErrorKind, SimDisk, {self},
+};
 use synod_storage::snapshot::SnapshotId;
 use synod_storage::state::{StateHash, StateStore as _, Table};
-use synod_storage::wal::{self, Batch, HardState, Wal};
+use synod_storage::wal::{
+    Batch, HardState, Wal, {self},
+};
 use synod_types::{
     FeatureLevel, Limits, LogTime, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, Random, SlotTable,
     Term,

@@ -8,7 +8,7 @@ use synod_protocol::Membership;
 use synod_replica::SnapshotJob;
 use synod_replica::machine::Machine;
 use synod_storage::identity::{Identity, Stage};
-use synod_storage::internal::newest_despite_files;
+use synod_storage::newest_despite_files;
 use synod_types::{Error, ErrorCode, Random};
 
 use super::{Opened, ReplicaDir, ReplicaDirError, metadata_of, new_member_id, restart};

@@ -9,8 +9,8 @@ use synod_proto::group::v1::{
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{
-    self as primitive, Create, CreateResponse, Delete, Describe, DescribeResponse, Query, StatsResponse,
-    TtlResponse,
+    Create, CreateResponse, Delete, Describe, DescribeResponse, Query, StatsResponse, TtlResponse,
+    {self as primitive},
 };
 use synod_proto::session::v1::{Consistency, Query as SessionQuery, request};
 use synod_proto::types::v1::Error as WireError;

@@ -32,7 +32,7 @@ use crate::service::status;
 
 type Reply<A> = Result<Response<A>, Status>;
 
-#[synod_proto::internal::service]
+#[synod_proto::service]
 impl Group for UnaryService {
     type BatchStream = Answers<BatchResponse>;
     type CombineStream = Answers<CombineResponse>;

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use futures::future::join_all;
-use synod_controller::internal::membership::{Action, Step, carry_out, is_rejection};
+use synod_controller::membership::{Action, Step, carry_out, is_rejection};
 use synod_types::PartitionId;
 
 use super::destroy::Destroyer;

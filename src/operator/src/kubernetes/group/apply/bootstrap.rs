@@ -13,7 +13,7 @@ use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, Client};
 use synod_api::v1alpha1::CommonMetadata;
 use synod_api::{labels, names};
-use synod_controller::internal::membership::BootstrapConfiguration;
+use synod_controller::membership::BootstrapConfiguration;
 use synod_types::PartitionId;
 
 use crate::kubernetes::apply::api_message;

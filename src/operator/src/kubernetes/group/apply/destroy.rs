@@ -12,7 +12,7 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::Value;
 use synod_api::v1alpha1::PartitionGroup;
 use synod_api::{labels, names};
-use synod_controller::internal::membership::Action;
+use synod_controller::membership::Action;
 
 use super::retention::unless_changed;
 use crate::kubernetes::find::Find as _;

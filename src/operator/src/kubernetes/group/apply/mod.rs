@@ -14,16 +14,18 @@ pub(crate) mod verification;
 pub(crate) mod volumes;
 
 use k8s_openapi::jiff::Timestamp;
-use synod_controller::internal::backup::Restore;
-use synod_controller::internal::decide;
-use synod_controller::internal::membership::Step;
+use synod_controller::backup::Restore;
+use synod_controller::decide;
+use synod_controller::membership::Step;
 
 use self::bootstrap::BootstrapStore;
 use self::destroy::Destroyer;
 use self::objects::Writes;
 use super::observe::pod_state;
 use super::obstacle::ObstacleKind;
-use super::plan::from_backup::{self, FromBackup};
+use super::plan::from_backup::{
+    FromBackup, {self},
+};
 use super::plan::limits;
 use super::state::GroupState;
 use super::status::generation;

@@ -12,8 +12,8 @@ use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Resource as _, ResourceExt as _};
 use serde_json::json;
-use synod_api::v1alpha1::PartitionGroup;
-use synod_api::{VolumePolicy, labels, names};
+use synod_api::v1alpha1::{PartitionGroup, VolumePolicy};
+use synod_api::{labels, names};
 
 use super::destroy::Destroyer;
 use crate::kubernetes::finalizer;

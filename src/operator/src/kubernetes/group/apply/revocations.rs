@@ -8,11 +8,13 @@ use k8s_openapi::jiff::Timestamp;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use synod_api::conditions::reasons;
-use synod_api::v1alpha1::GroupClient;
-use synod_api::{AccessType, TlsType, names};
-use synod_controller::internal::membership::AdminChannel;
-use synod_controller::internal::revocations::{self, Credential, Wanted};
+use synod_api::names;
+use synod_api::v1alpha1::{AccessType, GroupClient, TlsType};
+use synod_controller::membership::AdminChannel;
 use synod_controller::message::join_names;
+use synod_controller::revocations::{
+    Credential, Wanted, {self},
+};
 use synod_proto::access::v1::{CallerKind, Revocation, RevocationList};
 
 use crate::kubernetes::apply::ApplyError;

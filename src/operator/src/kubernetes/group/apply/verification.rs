@@ -11,7 +11,7 @@ use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt as _};
 use synod_api::names;
 use synod_api::v1alpha1::PartitionGroup;
-use synod_controller::internal::decide::verification;
+use synod_controller::decide::verification;
 
 use super::build;
 use crate::kubernetes::apply::api_message;

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
 use synod_api::labels;
 use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec, ProtocolSpec};
-use synod_controller::internal::membership::{Node, Replica};
+use synod_controller::membership::{Node, Replica};
 use synod_proto::admin::v1::StoredReplica;
 
 use crate::kubernetes::group::Scope;
@@ -196,7 +196,7 @@ mod tests {
     use std::sync::Arc;
 
     use serde_json::{Value, json};
-    use synod_api::ProtocolType;
+    use synod_api::v1alpha1::ProtocolType;
 
     use super::*;
     use crate::kubernetes::group::node_set::ReplicaObjects;

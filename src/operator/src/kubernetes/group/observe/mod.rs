@@ -14,14 +14,15 @@ pub(crate) mod upgrade;
 pub(crate) mod warning;
 
 use k8s_openapi::jiff::Timestamp;
-use synod_api::VolumePolicy;
-use synod_api::v1alpha1::PartitionGroup;
-use synod_controller::internal::decide;
-use synod_controller::internal::membership::register;
+use synod_api::v1alpha1::{PartitionGroup, VolumePolicy};
+use synod_controller::decide;
+use synod_controller::membership::register;
 
 use self::lookup::{find_partitions, find_sets};
 use self::upgrade::UpgradeCheck;
-use super::apply::certificates::{self, Certificates};
+use super::apply::certificates::{
+    Certificates, {self},
+};
 use super::node_set::NodeSet;
 use super::obstacle::ObstacleKind;
 use super::partition::Partition;
@@ -103,7 +104,7 @@ fn spec_problem(group: &PartitionGroup, sets: &[NodeSet], partitions: &[Partitio
     let decided = from_backup::decided(partitions);
     let was_requested = from_backup::was_requested(group, sets, partitions);
     invalid
-        .or_else(|| synod_controller::internal::backup::check(&group.spec).map(|problem| problem.to_string()))
+        .or_else(|| synod_controller::backup::check(&group.spec).map(|problem| problem.to_string()))
         .or_else(|| backup::missing_claim(&group.spec))
         .or_else(|| layout::atomix_problem(group))
         .or_else(|| Some(decide::bootstrap::problem(&group.spec, decided, was_requested)?.to_string()))

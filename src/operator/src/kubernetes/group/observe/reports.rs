@@ -9,10 +9,8 @@ use kube::ResourceExt as _;
 use parking_lot::Mutex;
 use synod_api::names;
 use synod_controller::channel::NodeTls;
-use synod_controller::internal::decide::stalls::Stalls;
-use synod_controller::internal::membership::{
-    AdminChannel, Location, Node, Nodes, Replica, Unanswered, probe,
-};
+use synod_controller::decide::stalls::Stalls;
+use synod_controller::membership::{AdminChannel, Location, Node, Nodes, Replica, Unanswered, probe};
 use synod_proto::admin::v1::StatusResponse;
 
 use crate::kubernetes::group::apply::certificates::Certificates;

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
-use synod_api::v1alpha1::PartitionGroup;
-use synod_api::{CanaryStatus, UpdateType, conditions, labels, names};
+use synod_api::v1alpha1::{CanaryStatus, PartitionGroup, UpdateType};
+use synod_api::{conditions, labels, names};
 use synod_types::PartitionId;
 
 use super::rollout::Rollout;

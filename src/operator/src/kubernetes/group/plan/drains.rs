@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::Timestamp;
-use synod_controller::internal::membership::{Observation, copies, tolerated_failures};
+use synod_controller::membership::{Observation, copies, tolerated_failures};
 
 use crate::kubernetes::group::node_set::{NodeSet, ReplicaObjects, SetId, parse_pod, replica_of};
 use crate::kubernetes::group::observe::pod_state::pod_state;

@@ -3,11 +3,11 @@
 use futures::future::join_all;
 use synod_api::conditions::reasons;
 use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec};
-use synod_controller::internal::backup::variables::RESTORE;
-use synod_controller::internal::backup::{Refusal, Restore, Restoring};
-use synod_controller::internal::decide::bootstrap::needs_decision;
-use synod_controller::internal::membership::Step;
-use synod_controller::internal::sets::{Advice, Layout, Resource};
+use synod_controller::backup::variables::RESTORE;
+use synod_controller::backup::{Refusal, Restore, Restoring};
+use synod_controller::decide::bootstrap::needs_decision;
+use synod_controller::membership::Step;
+use synod_controller::sets::{Advice, Layout, Resource};
 use synod_types::StatePressure;
 
 use super::rollout::Rollout;

@@ -5,10 +5,12 @@
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
-use synod_api::conditions::{self, reasons};
-use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec};
-use synod_api::{DeletionPolicy, PartitionPhase, Primitive, VolumePolicy, labels};
-use synod_controller::internal::membership::{Action, Replica, Step, can_decommission, copies, has_quorum};
+use synod_api::conditions::{
+    reasons, {self},
+};
+use synod_api::v1alpha1::{DeletionPolicy, PartitionGroup, PartitionGroupSpec, PartitionPhase, VolumePolicy};
+use synod_api::{Primitive, labels};
+use synod_controller::membership::{Action, Replica, Step, can_decommission, copies, has_quorum};
 
 use super::rollout::Rollout;
 use crate::kubernetes::finalizer;

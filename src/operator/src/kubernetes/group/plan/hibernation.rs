@@ -11,7 +11,7 @@ use std::fmt::Debug;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use synod_api::v1alpha1::PartitionGroup;
-use synod_controller::internal::membership::Step;
+use synod_controller::membership::Step;
 
 use super::rollout::Rollout;
 use super::{layout, storage_class};

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use synod_api::PartitionPhase;
-use synod_api::v1alpha1::{MemberStatus, PartitionGroup};
-use synod_controller::internal::sets::{Layout, SetNode, Sets};
+use synod_api::v1alpha1::{MemberStatus, PartitionGroup, PartitionPhase};
+use synod_controller::sets::{Layout, SetNode, Sets};
 use synod_types::PartitionId;
 
 use super::growth;

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use synod_controller::internal::membership::{
+use synod_controller::membership::{
     Intent, Node, Observation, Step, has_quorum, most_up_to_date, plan_recovery, plan_up_to, with_intent,
 };
 use synod_types::{FeatureLevel, MemberId};

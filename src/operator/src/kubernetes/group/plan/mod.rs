@@ -19,7 +19,7 @@ pub(crate) mod storage_class;
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::Timestamp;
-use synod_controller::internal::membership::{Action, Step, can_decommission, with_limits};
+use synod_controller::membership::{Action, Step, can_decommission, with_limits};
 use synod_types::{FeatureLevel, MemberId};
 
 use self::members::PlanInputs;

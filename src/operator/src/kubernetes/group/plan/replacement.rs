@@ -1,6 +1,6 @@
 //! The replacement of pods outside of an update: by the operator, or by a command that a message advises. Pure.
 
-use synod_controller::internal::membership::{has_quorum, tolerated_failures};
+use synod_controller::membership::{has_quorum, tolerated_failures};
 
 use super::guard::{Destruction, permit};
 use super::rollout::Rollout;

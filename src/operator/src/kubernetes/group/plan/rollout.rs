@@ -4,10 +4,8 @@
 
 use std::fmt::Debug;
 
-use synod_api::UpdateType;
-use synod_controller::internal::membership::{
-    Action, Node, Observation, Replica, Restart, Step, plan_restart,
-};
+use synod_api::v1alpha1::UpdateType;
+use synod_controller::membership::{Action, Node, Observation, Replica, Restart, Step, plan_restart};
 
 use crate::kubernetes::group::node_set::NodeSet;
 use crate::kubernetes::group::observe::pod_state::{PodState, pod_state};

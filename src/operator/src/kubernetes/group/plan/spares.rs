@@ -9,7 +9,7 @@ use std::fmt::Debug;
 
 use k8s_openapi::jiff::Timestamp;
 use synod_api::v1alpha1::PartitionGroup;
-use synod_controller::internal::membership::{Node, Observation, can_decommission, keeps_spread};
+use synod_controller::membership::{Node, Observation, can_decommission, keeps_spread};
 
 use super::storage_class;
 use crate::kubernetes::condition::PROGRESS_DEADLINE;

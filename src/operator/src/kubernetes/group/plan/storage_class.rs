@@ -10,8 +10,8 @@ use std::cmp::Ordering;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
-use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec};
-use synod_api::{UpdateType, VolumePolicy, labels};
+use synod_api::labels;
+use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec, UpdateType, VolumePolicy};
 
 use super::replacement;
 use crate::kubernetes::group::Scope;

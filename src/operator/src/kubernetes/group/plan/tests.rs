@@ -7,9 +7,8 @@ use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetStatus};
 use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
 use kube::api::ObjectMeta;
 use serde_json::{Value, json};
-use synod_api::UpdateType;
-use synod_api::v1alpha1::PartitionGroup;
-use synod_controller::internal::membership::{
+use synod_api::v1alpha1::{PartitionGroup, UpdateType};
+use synod_controller::membership::{
     BootstrapConfiguration, Member, Node, Observation, Replica, Role, Running, Stall,
 };
 use synod_types::{Limits, LogIndex, MemberId, PartitionId, Term};

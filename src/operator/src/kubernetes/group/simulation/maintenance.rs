@@ -2,8 +2,8 @@
 //! older manifest. A user acts only when the group is stalled, and only as its status says.
 
 use synod_api::conditions::{DEGRADED, STALLED, reasons};
-use synod_api::v1alpha1::PartitionGroupStatus;
-use synod_api::{VolumePolicy, labels};
+use synod_api::labels;
+use synod_api::v1alpha1::{PartitionGroupStatus, VolumePolicy};
 use synod_effort::by_effort;
 
 use super::hosts::{State, ZONES};

@@ -1,6 +1,6 @@
 //! Sequences of faults in a group with sets that the random search does not reach.
 
-use synod_controller::internal::membership::{Replica, Step};
+use synod_controller::membership::{Replica, Step};
 use synod_types::MemberId;
 
 use super::world::{Image, World};

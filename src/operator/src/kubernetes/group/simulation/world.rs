@@ -7,9 +7,9 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1 as kubernetes;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
-use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec};
-use synod_api::{VolumePolicy, labels, names};
-use synod_controller::internal::membership::{
+use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec, VolumePolicy};
+use synod_api::{labels, names};
+use synod_controller::membership::{
     Action, BootstrapConfiguration, Location, Member, Node, Replica, Role, Running,
 };
 use synod_proto::admin::v1 as admin;

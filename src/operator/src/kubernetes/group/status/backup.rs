@@ -2,10 +2,9 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use synod_api::conditions::BACKED_UP;
-use synod_api::v1alpha1::{PartitionGroupSpec, PartitionGroupStatus};
-use synod_api::{RestoredFrom, StoreSpec, Verification};
-use synod_controller::internal::backup::status;
-use synod_controller::internal::decide::verification::can_start;
+use synod_api::v1alpha1::{PartitionGroupSpec, PartitionGroupStatus, RestoredFrom, StoreSpec, Verification};
+use synod_controller::backup::status;
+use synod_controller::decide::verification::can_start;
 
 use super::Report;
 use crate::kubernetes::condition::{NewCondition, find, merge};

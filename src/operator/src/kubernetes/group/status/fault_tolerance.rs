@@ -1,7 +1,7 @@
 //! The message about the failures that a group tolerates. Pure.
 
-use synod_api::{Configuration, ProtocolType};
-use synod_controller::internal::membership::tolerated_failures;
+use synod_api::v1alpha1::{Configuration, ProtocolType};
+use synod_controller::membership::tolerated_failures;
 
 use super::placement::{Domain, Sharing};
 use crate::kubernetes::group::node_set::{NodeSet, replica_of};

@@ -4,9 +4,9 @@
 //! updates the pods to its own version. Only a move ends that.
 
 use kube::ResourceExt as _;
-use synod_api::v1alpha1::PartitionGroup;
-use synod_api::{UpdateType, conditions};
-use synod_controller::internal::membership::Step;
+use synod_api::conditions;
+use synod_api::v1alpha1::{PartitionGroup, UpdateType};
+use synod_controller::membership::Step;
 
 use crate::kubernetes::group::apply::volumes;
 use crate::kubernetes::group::node_set::{NodeSet, replica_count};

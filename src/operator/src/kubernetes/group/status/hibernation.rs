@@ -1,8 +1,7 @@
 //! The status of a group that hibernates or resumes. Pure.
 
 use synod_api::conditions::{HIBERNATED, reasons};
-use synod_api::v1alpha1::PartitionStatus;
-use synod_api::{MemberRole, PartitionPhase};
+use synod_api::v1alpha1::{MemberRole, PartitionPhase, PartitionStatus};
 
 use super::{Report, truncated};
 use crate::kubernetes::condition::NewCondition;

@@ -18,14 +18,19 @@ use std::ops::Deref;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use synod_api::conditions::reasons;
-use synod_api::v1alpha1::{MemberStatus, PartitionGroupStatus, PartitionStatus, RecoverySpec, RestoreStatus};
-use synod_api::{PartitionPhase, labels};
-use synod_controller::internal::membership::{
+use synod_api::labels;
+use synod_api::v1alpha1::{
+    MemberStatus, PartitionGroupStatus, PartitionPhase, PartitionStatus, RecoverySpec, RestoreStatus,
+};
+use synod_controller::decide;
+use synod_controller::membership::{
     Action, CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
-use synod_controller::internal::sets::Obstacle;
-use synod_controller::internal::{GroupView, PartitionView, decide};
-use synod_controller::message::{self, Problem};
+use synod_controller::message::{
+    Problem, {self},
+};
+use synod_controller::service::{GroupView, PartitionView};
+use synod_controller::sets::Obstacle;
 use synod_proto::controller::v1 as wire;
 
 use self::pod_problem::deleted_claim;

@@ -2,7 +2,7 @@
 
 use k8s_openapi::jiff::Timestamp;
 use synod_api::v1alpha1::SetsStatus;
-use synod_controller::internal::membership::Replica;
+use synod_controller::membership::Replica;
 
 use crate::kubernetes::group::node_set::SetId;
 use crate::kubernetes::group::observe::kept_volumes;

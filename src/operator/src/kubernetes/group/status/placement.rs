@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use synod_api::conditions::reasons;
 use synod_api::v1alpha1::PartitionGroupSpec;
-use synod_controller::internal::membership::{Location, tolerated_failures};
+use synod_controller::membership::{Location, tolerated_failures};
 use synod_types::PartitionId;
 
 use crate::kubernetes::group::Scope;

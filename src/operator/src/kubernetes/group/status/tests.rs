@@ -3,8 +3,10 @@
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStateWaiting, ContainerStatus, PodStatus};
 use kube::api::ObjectMeta;
 use synod_api::v1alpha1::PartitionGroup;
-use synod_api::v1alpha1::manifest::{self, Object};
-use synod_controller::internal::membership::{
+use synod_api::v1alpha1::manifest::{
+    Object, {self},
+};
+use synod_controller::membership::{
     BootstrapConfiguration, Member, Node, Observation, Replica, Role, Running, Stall,
 };
 use synod_types::{Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
@@ -531,7 +533,7 @@ fn message_contains_the_fix_for_stopped_members_exactly_once() {
             let sets = (0..partitions).map(|id| NodeSet { id: SetId(id), ..set() });
             let planned = (0..partitions).map(|id| {
                 let partition = one();
-                let step = synod_controller::internal::membership::plan(
+                let step = synod_controller::membership::plan(
                     &partition.observation,
                     partition.stored_configuration(),
                 );

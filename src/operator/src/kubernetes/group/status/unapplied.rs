@@ -1,12 +1,14 @@
 //! Why the spec of a group is not in effect, although its members are ready. Pure.
 
 use synod_api::conditions::reasons;
-use synod_controller::internal::sets::Obstacle;
+use synod_controller::sets::Obstacle;
 
 use super::{Report, generation, truncated};
 use crate::kubernetes::condition::PROGRESS_DEADLINE;
 use crate::kubernetes::group::obstacle::ObstacleKind;
-use crate::kubernetes::group::plan::spares::{self, RESCHEDULE};
+use crate::kubernetes::group::plan::spares::{
+    RESCHEDULE, {self},
+};
 use crate::kubernetes::group::plan::storage_class;
 
 impl Report<'_> {

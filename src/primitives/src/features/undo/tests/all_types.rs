@@ -12,7 +12,7 @@ use synod_storage::state::{KeyRange, StateRead as _, Table};
 use synod_types::FeatureLevel;
 
 use super::*;
-use crate::internal::can_undo;
+use crate::can_undo;
 
 /// The keys of random commands.
 const KEYS: [&str; 5] = ["a", "ab", "b", "c", "0"];

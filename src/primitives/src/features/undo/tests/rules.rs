@@ -340,7 +340,7 @@ fn records_cannot_exceed_the_limit_or_reach_another_table() {
 
 #[test]
 fn unreadable_records_end_the_undo_but_not_the_replica() {
-    for kind in PrimitiveKind::ALL.into_iter().filter(|kind| crate::internal::can_undo(*kind)) {
+    for kind in PrimitiveKind::ALL.into_iter().filter(|kind| crate::can_undo(*kind)) {
         let (mut machine, mut backup) = filled(kind, 3);
         delete(&mut machine, backup.primitive);
         backup.records.iter_mut().for_each(|record| record.value = "\x09garbage".into());

@@ -6,8 +6,7 @@ use synod_proto::etcd::authpb::Permission;
 use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::keyspace::v1::change_users_request::Change;
 use synod_proto::keyspace::v1::{ChangeUsersRequest, ChangeUsersResponse};
-use synod_types::ErrorCode;
-use synod_types::internal::Reason;
+use synod_types::{ErrorCode, Reason};
 
 use super::{
     Access, ROOT, Role, Settings, User, UserRole, find_role, find_user, role_id, role_not_found,

@@ -13,7 +13,7 @@ mod tests;
 
 use bytes::Bytes;
 use synod_proto::etcd::authpb::Permission;
-use synod_types::internal::Reason;
+use synod_types::Reason;
 
 pub(super) use self::change::{check_root, set_token_key};
 pub(super) use self::permissions::Access;

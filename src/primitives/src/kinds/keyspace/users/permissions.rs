@@ -5,7 +5,7 @@ use synod_proto::etcd::authpb::permission::Type;
 use synod_proto::etcd::etcdserverpb::TxnRequest;
 use synod_proto::etcd::etcdserverpb::request_op::Request;
 use synod_proto::keyspace::v1::Identity;
-use synod_types::internal::Reason;
+use synod_types::Reason;
 
 use super::{ROOT, find_role, find_user};
 use crate::engine::context::{Failure, Outcome, View};

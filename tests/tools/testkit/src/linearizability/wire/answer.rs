@@ -11,9 +11,9 @@ use synod_types::ErrorCode;
 
 use super::{UnreadableResponse, sketch, stream};
 use crate::linearizability::models::primitives::{Input, Output};
-use crate::linearizability::models::{Answer, EntryAction, EntryAnswer, Versioned};
 use crate::linearizability::models::{
-    counter as counters, election as elections, lock as locks, map as maps, set as sets,
+    Answer, EntryAction, EntryAnswer, Versioned, counter as counters, election as elections, lock as locks,
+    map as maps, set as sets,
 };
 
 pub(super) type Result<T, E = UnreadableResponse> = std::result::Result<T, E>;

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_replica::Admin;
-use synod_replica::internal::{Balancer, Input};
+use synod_replica::{Admin, Balancer, Input};
 use synod_types::{ErrorCode, Monotonic};
 
 use super::Cluster;

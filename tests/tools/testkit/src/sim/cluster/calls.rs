@@ -5,8 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_proto::primitive::v1::Command;
 use synod_proto::session::v1::reply;
-use synod_replica::ClientId;
-use synod_replica::internal::Input;
+use synod_replica::{ClientId, Input};
 use synod_storage::state::{KeyRange, Table};
 use synod_types::{Error, ErrorCode, Monotonic};
 

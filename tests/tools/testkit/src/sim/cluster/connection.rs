@@ -5,8 +5,7 @@ use std::time::Duration;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create, Query, query};
 use synod_proto::session::v1::{CancelWatch, Request, Watch, reply, request};
-use synod_replica::internal::Input;
-use synod_replica::{ClientId, Tag};
+use synod_replica::{ClientId, Input, Tag};
 use synod_types::{PrimitiveId, PrimitiveKind};
 
 use crate::sim::direct::{Received, read};

@@ -8,8 +8,7 @@ use synod_proto::lock::v1::{AcquireRequest, Mode};
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, ExpireRequest};
 use synod_proto::value::v1::SetRequest;
-use synod_replica::Admin;
-use synod_replica::internal::Input;
+use synod_replica::{Admin, Input};
 use synod_types::{PrimitiveId, PrimitiveKind};
 
 use super::{Cluster, NODES};

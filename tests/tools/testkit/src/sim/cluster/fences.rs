@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, ConfirmFence, FenceGuard};
-use synod_types::PrimitiveKind;
-use synod_types::internal::Reason;
+use synod_types::{PrimitiveKind, Reason};
 
 use super::{Cluster, NODES};
 use crate::sim::direct::{Purpose, Target, pulse, write};

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use synod_replica::internal::Unfit;
+use synod_replica::Unfit;
 use synod_types::Term;
 
 use super::host::Ailment;

@@ -8,9 +8,8 @@ use synod_proto::log::v1::proposal::Body;
 use synod_proto::session::v1::{Open, reply, request};
 use synod_proto::types::v1 as wire;
 use synod_protocol::ProtocolKind;
-use synod_replica::Admin;
-use synod_replica::internal::Input;
-use synod_types::internal::Reason;
+use synod_replica::{Admin, Input};
+use synod_types::Reason;
 
 use super::bystander::RECOVERY;
 use super::flooder::{Flooder, Load, Manner, NAME, Tally, Temper};

@@ -9,8 +9,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, query};
 use synod_proto::session::v1::{Propose, reply, request};
 use synod_replica::Tag;
-use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode, Monotonic, PrimitiveKind};
+use synod_types::{Error, ErrorCode, Monotonic, PrimitiveKind, Reason};
 
 use super::connection::{Connection, Owned};
 use crate::sim::world::World;

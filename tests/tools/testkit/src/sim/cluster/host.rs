@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_node::LogWriter;
-use synod_replica::internal::Input;
+use synod_replica::Input;
 use synod_storage::disk::SimDisk;
-use synod_storage::internal::{Journal, JournalSizes};
-use synod_types::internal::space::{Account, Logs, Measurement, Space, Volume};
+use synod_storage::{Journal, JournalSizes};
+use synod_types::space::{Account, Logs, Measurement, Space, Volume};
 
 use super::Cluster;
 use super::balance::Balancing;

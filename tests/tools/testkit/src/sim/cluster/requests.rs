@@ -4,15 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synod_primitives::internal::GAP;
+use synod_primitives::GAP;
 use synod_proto::log::v1::{BeginEpoch, proposal};
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::value::v1::SetRequest;
-use synod_replica::Caller;
-use synod_replica::internal::{Input, number_by_clock};
-use synod_types::internal::EtcdPermission;
-use synod_types::{AccessLevel, ErrorCode, LogTime, PrimitiveId, PrimitiveKind};
+use synod_replica::{Caller, Input, number_by_clock};
+use synod_types::{AccessLevel, ErrorCode, EtcdPermission, LogTime, PrimitiveId, PrimitiveKind};
 
 use super::Cluster;
 use crate::sim::direct::{Purpose, Target};

@@ -11,10 +11,9 @@ use synod_proto::map::v1::PutRequest;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create};
 use synod_proto::types::v1 as wire;
-use synod_replica::internal::Input;
-use synod_types::internal::Reason;
-use synod_types::internal::space::{Volume, pressure};
-use synod_types::{PrimitiveId, PrimitiveKind, Random as _, StatePressure};
+use synod_replica::Input;
+use synod_types::space::{Volume, pressure};
+use synod_types::{PrimitiveId, PrimitiveKind, Random as _, Reason, StatePressure};
 
 use super::bystander::RECOVERY;
 use super::{Cluster, NODES, PATIENCE};

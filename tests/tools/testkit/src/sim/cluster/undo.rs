@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use prost::Message as _;
-use synod_primitives::internal::{Portion, Settled, can_undo};
+use synod_primitives::{Portion, Settled, can_undo};
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::undo::{Add, Begin, Commit, Finish, Raise, Record, Step};

@@ -9,11 +9,9 @@ use std::time::Duration;
 
 use synod_proto::log::v1::proposal::Body as ProposalBody;
 use synod_proto::session::v1::{Request, reply, request};
-use synod_replica::internal::{Effect, Input};
 use synod_replica::machine::Outcome;
-use synod_replica::{ClientId, Options, Tag, payload_bytes};
-use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode, Index, MemberId, Monotonic, SessionId};
+use synod_replica::{ClientId, Effect, Input, Options, Tag, payload_bytes};
+use synod_types::{Error, ErrorCode, Index, MemberId, Monotonic, Reason, SessionId};
 
 use super::super::committed_log::{Committed, CommittedLog, is_command};
 use super::{Check, Violation, state_limit};

@@ -3,7 +3,7 @@
 //! can prevent a start, but must not lead to a start with less data.
 
 use synod_protocol::Start;
-use synod_replica::internal::Effect;
+use synod_replica::Effect;
 use synod_types::MemberId;
 
 use super::super::committed_log::CommittedLog;

@@ -4,10 +4,8 @@
 use std::collections::BTreeMap;
 
 use synod_proto::session::v1::{Request, reply, request};
-use synod_replica::internal::Effect;
-use synod_replica::{ClientId, History, Tag};
-use synod_types::internal::Feature;
-use synod_types::{ErrorCode, MemberId, Position, PrimitiveId};
+use synod_replica::{ClientId, Effect, History, Tag};
+use synod_types::{ErrorCode, Feature, MemberId, Position, PrimitiveId};
 
 use super::{Check, Violation};
 use crate::sim::committed_log::CommittedLog;

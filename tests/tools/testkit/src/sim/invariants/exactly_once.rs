@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use synod_proto::session::v1::{Request, reply, request};
-use synod_replica::internal::Effect;
-use synod_replica::{ClientId, Tag};
+use synod_replica::{ClientId, Effect, Tag};
 use synod_types::{Error, ErrorCode, MemberId, SessionId};
 
 use super::super::committed_log::{Committed, CommittedLog, is_command};

@@ -13,8 +13,7 @@ use prost::Message as _;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, FenceGuard, MoveResponse};
-use synod_types::internal::Reason;
-use synod_types::{Error, Index, PrimitiveId, PrimitiveKind};
+use synod_types::{Error, Index, PrimitiveId, PrimitiveKind, Reason};
 
 use super::state_limit::is_full;
 use super::{Check, Violation};

@@ -6,9 +6,8 @@
 use std::collections::BTreeMap;
 
 use synod_proto::session::v1::{Consistency, Request, reply, request};
-use synod_replica::internal::Effect;
 use synod_replica::machine::Applied;
-use synod_replica::{ClientId, Tag};
+use synod_replica::{ClientId, Effect, Tag};
 use synod_types::{ErrorCode, Index, LogIndex, MemberId};
 
 use super::{Check, Violation};

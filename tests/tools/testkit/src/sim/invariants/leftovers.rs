@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use synod_primitives::{description_of, descriptions};
 use synod_replica::machine::Machine;
 use synod_storage::state::{KeyRange, StateRead, Table};
-use synod_types::internal::Feature;
-use synod_types::{PrimitiveId, PrimitiveKind};
+use synod_types::{Feature, PrimitiveId, PrimitiveKind};
 
 use super::{Check, Violation};
 

@@ -2,7 +2,7 @@
 //! must always equal that of the reference state machine, which applies every entry once and in order (Raft §5.4.3;
 //! determinism rules of the engine).
 
-use synod_replica::internal::Effect;
+use synod_replica::Effect;
 use synod_replica::machine::Machine;
 use synod_types::MemberId;
 

@@ -10,8 +10,7 @@ use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_replica::machine::{Machine, Outcome};
 use synod_storage::state::{Fault, KeyRange, MemoryStore, StateRead, StateStore as _, Table};
-use synod_types::internal::{Feature, Reason};
-use synod_types::{Error, FeatureLevel, Index, Limits, PrimitiveKind, Sequence, SessionId};
+use synod_types::{Error, Feature, FeatureLevel, Index, Limits, PrimitiveKind, Reason, Sequence, SessionId};
 
 use super::super::committed_log::Committed;
 use super::leftovers::Leftovers;

@@ -10,9 +10,11 @@ use k8s_openapi::api::core::v1::{
     PodTemplateSpec, SecretVolumeSource, Volume, VolumeMount,
 };
 use kube::api::ObjectMeta;
-use synod_api::v1alpha1::PartitionGroupSpec;
-use synod_api::{BackupSpec, EncryptionSpec, StoreSpec, labels, names};
-use synod_controller::internal::backup::variables::{self, Paths};
+use synod_api::v1alpha1::{BackupSpec, EncryptionSpec, PartitionGroupSpec, StoreSpec};
+use synod_api::{labels, names};
+use synod_controller::backup::variables::{
+    Paths, {self},
+};
 use synod_types::PartitionId;
 
 use super::{metadata, pods};

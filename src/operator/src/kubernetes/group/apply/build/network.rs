@@ -7,8 +7,8 @@ use k8s_openapi::api::networking::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use synod_api::v1alpha1::PartitionGroupSpec;
-use synod_api::{NetworkPolicyMode, TlsType, labels, names};
+use synod_api::v1alpha1::{NetworkPolicyMode, PartitionGroupSpec, TlsType};
+use synod_api::{labels, names};
 use synod_types::PartitionId;
 
 use super::{metadata, pod_labels};

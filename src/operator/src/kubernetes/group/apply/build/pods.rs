@@ -7,9 +7,8 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::ObjectMeta;
-use synod_api::internal::{Host, NodeOption, node_options};
-use synod_api::v1alpha1::{PartitionGroupSpec, PodSpec};
-use synod_api::{TlsType, labels, names};
+use synod_api::v1alpha1::{PartitionGroupSpec, PodSpec, TlsType};
+use synod_api::{Host, NodeOption, labels, names, node_options};
 use synod_types::PartitionId;
 
 use super::spread;

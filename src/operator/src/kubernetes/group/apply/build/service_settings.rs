@@ -2,8 +2,7 @@
 
 use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt as _;
-use synod_api::ServiceType;
-use synod_api::v1alpha1::PartitionGroupSpec;
+use synod_api::v1alpha1::{PartitionGroupSpec, ServiceType};
 
 pub(crate) fn apply(services: &mut [Service], of_group: &str, spec: &PartitionGroupSpec) {
     let Some(settings) = &spec.service else { return };

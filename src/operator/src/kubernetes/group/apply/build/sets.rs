@@ -11,8 +11,8 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ObjectMeta;
-use synod_api::v1alpha1::PartitionGroupSpec;
-use synod_api::{ProtocolType, labels, names};
+use synod_api::v1alpha1::{PartitionGroupSpec, ProtocolType};
+use synod_api::{labels, names};
 
 use super::{SetSize, metadata, pod_labels, pods, spread};
 use crate::kubernetes::common_metadata;

@@ -1,7 +1,9 @@
 //! Tests of the desired Kubernetes objects.
 
 use serde_json::{Value, json};
-use synod_api::v1alpha1::manifest::{self, Object};
+use synod_api::v1alpha1::manifest::{
+    Object, {self},
+};
 
 use super::*;
 
@@ -73,7 +75,7 @@ fn pods_comply_with_restricted_pod_security() {
 #[test]
 fn pods_inherit_from_the_operator_what_their_group_does_not_set() {
     let cluster = crate::kubernetes::ClusterSettings {
-        image_pull_policy: Some(synod_api::PullPolicy::Never),
+        image_pull_policy: Some(synod_api::v1alpha1::PullPolicy::Never),
         image_pull_secrets: vec!["regcred".into()],
         assigns_user_ids: true,
         ..Default::default()

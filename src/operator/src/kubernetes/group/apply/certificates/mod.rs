@@ -32,8 +32,8 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::ObjectMeta;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, ResourceExt as _};
-use synod_api::v1alpha1::PartitionGroup;
-use synod_api::{TlsType, labels, names as objects};
+use synod_api::v1alpha1::{PartitionGroup, TlsType};
+use synod_api::{labels, names as objects};
 use synod_controller::channel::ClientCertificate;
 use synod_types::PartitionId;
 

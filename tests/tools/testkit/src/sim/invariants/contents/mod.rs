@@ -35,8 +35,7 @@ use synod_proto::primitive::v1::{
     Command, MoveRequest, MoveResponse, Query, VersionRequest, VersionResponse,
 };
 use synod_storage::state::StateRead;
-use synod_types::internal::Feature;
-use synod_types::{FeatureLevel, Index, PrimitiveId, PrimitiveKind};
+use synod_types::{Feature, FeatureLevel, Index, PrimitiveId, PrimitiveKind};
 
 use super::{Check, Violation};
 use crate::sim::committed_log::{Committed, CommittedLog};

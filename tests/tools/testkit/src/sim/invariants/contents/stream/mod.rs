@@ -12,7 +12,9 @@ use std::mem::take;
 
 use bytes::Bytes;
 use synod_proto::stream::v1::event::Event as StreamEvent;
-use synod_proto::stream::v1::{self as wire, Retention};
+use synod_proto::stream::v1::{
+    Retention, {self as wire},
+};
 
 use self::consumer::Consumer;
 use super::{Done, Event, Model, OfType, Read, State, Verdict, Write, require, same};
