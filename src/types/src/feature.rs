@@ -1,17 +1,24 @@
 //! The features that depend on the feature level of a partition, and the level of each.
+//!
+//! A [`Feature`] is above [`FeatureLevel::OLDEST_SERVED`], so a client can meet a partition without it. Every partition
+//! that serves has each [`PastFeature`], but old logs and backups have entries from before it.
 
 use crate::FeatureLevel;
 
 macro_rules! features {
-    ($($level:literal => { $($(#[$doc:meta])* $name:ident,)* })*) => {
-        /// A command or a behavior that a feature level added.
+    (
+        $(#[$enum_doc:meta])*
+        $enum:ident:
+        $($level:literal => { $($(#[$doc:meta])* $name:ident,)* })*
+    ) => {
+        $(#[$enum_doc])*
+        #[allow(missing_docs)]
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
-        pub enum Feature {
+        pub enum $enum {
             $($($(#[$doc])* $name,)*)*
         }
 
-        impl Feature {
+        impl $enum {
             #[cfg(test)]
             const ALL: &[Self] = &[$($(Self::$name,)*)*];
 
@@ -26,8 +33,106 @@ macro_rules! features {
     };
 }
 
-// The features of a released level never change.
+// The features of a level never change after its release.
 features! {
+    /// A command or a behavior that a partition can lack while it serves.
+    Feature:
+    2 => {
+        WorkBudget,
+        QuotaByEffect,
+        PayloadsOnDisk,
+        SnapshotsWithFiles,
+        VolumeReserve,
+        WallTime,
+        NumberFloor,
+        ChosenSessions,
+        UniqueSessionIds,
+        WithdrawalBySession,
+        Transfers,
+        EqualWritesChangeVersion,
+        RetriesWithoutConflict,
+        CacheEntryLimit,
+        SemaphoreLimitForWaiters,
+        StoredLockDelay,
+        PromptDeadLetters,
+        RedriveOne,
+        TrackedDeliveries,
+        ConsumerExpiryAfterDeliveries,
+        ReclaimableChunks,
+        KeyspaceImport,
+        NoTakeoverAfterRestart,
+    }
+    3 => {
+        PayloadReferences,
+        ChangesInMemory,
+        LargeCommands,
+        VolumeGuard,
+        MessageLimit,
+        DiscardLost,
+        ExactReturns,
+        SharedBases,
+        NumbersByClock,
+        UnstartedMessages,
+        LastWriteOfEndedSession,
+        SharedStateLimit,
+        Journal,
+        PutWithoutPrevious,
+        LockAges,
+        FailureCauses,
+    }
+    4 => {
+        MemberSwaps,
+        ExpiredCountersEnd,
+        UnlimitedGuards,
+        LeaseGrace,
+        UncountedEnvelopes,
+        CompactionOnFullVolume,
+        ChunksOnFullVolume,
+        NamedMessageLimit,
+        MessageRecords,
+        KeyspaceMoves,
+        Epochs,
+    }
+    5 => {
+        DeclaredCopies,
+        Undo,
+        SeparateMapTtl,
+        DroppedChanges,
+        CoordinationReserve,
+        ApplicationLimit,
+        CrashBlame,
+        DeliveryCounts,
+        QueueControls,
+        PostponeToEnd,
+        RestoredDeliveries,
+        WindowImport,
+    }
+    6 => {
+        /// Each new leader advances the index to the clock, so fencing tokens also rise after a rollback of the volumes.
+        TokensByClock,
+        /// The first revision of a keyspace can follow the clock until an import replaces it.
+        ProvisionalRevisions,
+        /// An increment that would overflow fails, unless it asks to wrap.
+        CheckedCounters,
+        /// An undo must translate times. It evicts no entry, ends no follower, outdates no token, and counts what it leaves out.
+        HarmlessUndo,
+        /// A new limit of a stream keeps the messages that wait for consumers. A consumer counts the messages that limits remove unread.
+        UnreadMessages,
+        /// A change of options can require that the stored options are those that the caller has read.
+        ExpectedOptions,
+        /// The error of a transaction with too many operations says that the limit is for one partition.
+        NamedTransactionLimit,
+        /// A command can encode the partition 0 in its field `partition`.
+        ExplicitPartition,
+    }
+}
+
+features! {
+    /// A change of the state machine at a level up to [`FeatureLevel::OLDEST_SERVED`].
+    ///
+    /// The behavior before it is a data format: an entry must have the same result, and access the store in the same
+    /// way, whenever it is replayed.
+    PastFeature:
     2 => {
         /// Commands and log entries have a budget of work. A rejected command is undone.
         WorkBudget,
@@ -161,24 +266,6 @@ features! {
         /// An import can add the duplicate windows of messages that have left their queue.
         WindowImport,
     }
-    6 => {
-        /// Each new leader advances the index to the clock, so fencing tokens also rise after a rollback of the volumes.
-        TokensByClock,
-        /// The first revision of a keyspace can follow the clock until an import replaces it.
-        ProvisionalRevisions,
-        /// An increment that would overflow fails, unless it asks to wrap.
-        CheckedCounters,
-        /// An undo must translate times. It evicts no entry, ends no follower, outdates no token, and counts what it leaves out.
-        HarmlessUndo,
-        /// A new limit of a stream keeps the messages that wait for consumers. A consumer counts the messages that limits remove unread.
-        UnreadMessages,
-        /// A change of options can require that the stored options are those that the caller has read.
-        ExpectedOptions,
-        /// The error of a transaction with too many operations says that the limit is for one partition.
-        NamedTransactionLimit,
-        /// A command can encode the partition 0 in its field `partition`.
-        ExplicitPartition,
-    }
 }
 
 impl FeatureLevel {
@@ -187,6 +274,12 @@ impl FeatureLevel {
     pub const fn has(self, feature: Feature) -> bool {
         self.0 >= feature.level().0
     }
+
+    /// Whether this level is from before a feature. That is true only for the entries of an old log or backup.
+    #[inline]
+    pub const fn replays_before(self, feature: PastFeature) -> bool {
+        self.0 < feature.level().0
+    }
 }
 
 #[cfg(test)]
@@ -194,9 +287,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn first_level_has_no_feature_and_latest_has_all() {
+    fn oldest_served_level_has_no_feature_and_latest_has_all() {
         for &feature in Feature::ALL {
-            assert!(!FeatureLevel::FIRST.has(feature) && FeatureLevel::LATEST.has(feature), "{feature:?}");
+            assert!(!FeatureLevel::OLDEST_SERVED.has(feature), "{feature:?}");
+            assert!(FeatureLevel::LATEST.has(feature), "{feature:?}");
+        }
+    }
+
+    #[test]
+    fn only_levels_that_are_not_served_replay_before_a_past_feature() {
+        for &feature in PastFeature::ALL {
+            assert!(FeatureLevel::FIRST.replays_before(feature), "{feature:?}");
+            assert!(!feature.level().replays_before(feature), "{feature:?}");
+            assert!(!FeatureLevel::OLDEST_SERVED.replays_before(feature), "{feature:?}");
         }
     }
 }

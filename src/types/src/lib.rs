@@ -33,7 +33,7 @@ pub use controller::{
 };
 pub use error::{Error, ErrorCode, Result};
 pub use etcd_permission::EtcdPermission;
-pub use feature::Feature;
+pub use feature::{Feature, PastFeature};
 pub use ids::{MemberId, PartitionId, PrimitiveId, Sequence, SessionId};
 pub use invalid_field::{InvalidField, OutOfRange};
 pub use kind::PrimitiveKind;

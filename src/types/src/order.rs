@@ -57,6 +57,10 @@ impl FeatureLevel {
     /// The level of release `2179b389`.
     pub const FIRST: Self = Self(1);
 
+    /// The lowest level at which a partition serves. A leader below it first raises the partition to it, so lower levels
+    /// occur only while old logs and backups are replayed.
+    pub const OLDEST_SERVED: Self = Self(5);
+
     /// The highest level that this version supports.
     pub const LATEST: Self = Self(6);
 }
