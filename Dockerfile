@@ -1,6 +1,6 @@
 # The image for the operator and the replicas, for amd64 or arm64. It contains only a static program.
 # The compiler runs on the architecture of the builder, so a build for the other one needs no emulation.
-FROM --platform=$BUILDPLATFORM rust:1.100-bookworm AS build
+FROM --platform=$BUILDPLATFORM rust:1.100-trixie AS build
 ARG TARGETARCH
 # For `synod --version`: --build-arg "SYNOD_COMMIT=$(git rev-parse HEAD)"
 ARG SYNOD_COMMIT

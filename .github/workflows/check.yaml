@@ -25,7 +25,7 @@ jobs:
         include:
         - {stages: tests system threads sdk, root: false} # the README's test command must work without root
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
       with:
         fetch-depth: 0 # the commits of the releases
     - uses: ./.github/actions/stages
@@ -36,7 +36,7 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 45
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
     - uses: ./.github/actions/setup
     - uses: Swatinem/rust-cache@v2
     - name: Run the quick start

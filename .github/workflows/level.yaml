@@ -15,7 +15,7 @@ jobs:
     outputs:
       stages: ${{ steps.list.outputs.stages }}
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
     - id: list
       env:
         LEVEL: ${{ inputs.level }}
@@ -30,14 +30,14 @@ jobs:
       matrix:
         stage: ${{ fromJSON(needs.list.outputs.stages) }}
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
       with:
         fetch-depth: 0 # the commits of the releases
     - uses: ./.github/actions/stages
       with:
         stages: ${{ matrix.stage }}
     - if: failure() && matrix.stage == 'fuzz'
-      uses: actions/upload-artifact@v4
+      uses: actions/upload-artifact@v7
       with:
         name: failing-inputs
         path: tests/offline/fuzz/artifacts
@@ -48,5 +48,5 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
     - run: docker build --build-arg "SYNOD_COMMIT=${GITHUB_SHA::8}" --tag synod . && docker run --rm synod --version

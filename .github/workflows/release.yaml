@@ -12,7 +12,7 @@ jobs:
   registry:
     runs-on: ubuntu-24.04
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
     - name: Check that a token can push the image
       env:
         HAS_SECRETS: ${{ secrets.REGISTRY_USER != '' && secrets.REGISTRY_TOKEN != '' }}
@@ -38,7 +38,7 @@ jobs:
       contents: write
       packages: write
     steps:
-    - uses: actions/checkout@v4
+    - uses: actions/checkout@v7
     - uses: ./.github/actions/setup
     - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
     - run: make release

@@ -3,13 +3,13 @@ description: Installs what the scripts in .ci require. They install the other to
 runs:
   using: composite
   steps:
-  - uses: mamba-org/setup-micromamba@v2
+  - uses: mamba-org/setup-micromamba@v3
     with:
       init-shell: none
-  - uses: actions/setup-python@v6
+  - uses: actions/setup-python@v7
     with:
       python-version-file: src/sdk/python/pyproject.toml
-  - uses: actions/setup-node@v6
+  - uses: actions/setup-node@v7
     with:
       node-version-file: src/sdk/typescript/package.json
   - name: Install the Rust version of Cargo.toml

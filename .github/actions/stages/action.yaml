@@ -17,7 +17,7 @@ runs:
       save-if: ${{ github.workflow == 'Check' }}
   # The action above has the compiled dependencies, so this one leaves out that part of the cache.
   - if: github.workflow == 'Check'
-    uses: actions/cache@v4
+    uses: actions/cache@v6
     with:
       path: |
         ${{ runner.temp }}/synod/tools
