@@ -12,9 +12,8 @@ use super::root;
 
 /// The allowed dependencies of each crate. `client` can use `node` only through an optional feature, to run a group
 /// inside the caller's process.
-const ALLOWED: [(&str, &[&str]); 32] = [
+const ALLOWED: [(&str, &[&str]); 30] = [
     ("types", &[]),
-    ("signals", &[]),
     ("effort", &[]),
     ("workspace-hack", &["client?"]),
     ("api", &["types"]),
@@ -49,12 +48,9 @@ const ALLOWED: [(&str, &[&str]); 32] = [
     ("controller", &["api", "backup", "types", "proto", "grants"]),
     ("console", &["api", "types", "proto", "controller"]),
     ("operator", &["api", "types", "proto", "grants", "controller", "console"]),
-    ("dev", &["api", "backup", "types", "proto", "storage", "node", "controller", "console", "signals"]),
+    ("dev", &["api", "backup", "types", "proto", "storage", "node", "controller", "console", "cli"]),
     ("machines", &["api", "types", "proto", "grants", "controller"]),
-    (
-        "commands",
-        &["api", "backup", "types", "proto", "grants", "etcd-file", "client", "machines", "signals"],
-    ),
+    ("cli", &["api", "backup", "types", "proto", "grants", "etcd-file", "client", "machines"]),
     (
         "testkit",
         &[
@@ -75,12 +71,11 @@ const ALLOWED: [(&str, &[&str]); 32] = [
         "synod",
         &[
             "api", "backup", "types", "protocol", "replica", "node", "gateways", "client", "operator", "dev",
-            "commands", "machines", "signals", "proto",
+            "cli", "machines", "proto",
         ],
     ),
     ("harness", &["types", "proto", "node"]),
     ("cost", &["types", "proto", "grants", "node", "gateways", "harness"]),
-    ("cli", &[]),
     ("xtask", &["types", "api", "proto", "node", "gateways", "operator"]),
     (
         "tests",
@@ -178,5 +173,20 @@ fn every_crate_uses_the_workspace_lints() {
         let manifest = std::fs::read_to_string(&package.manifest_path).unwrap();
         let own = short(&package.name) == Some("tests");
         assert!(own || manifest.contains("[lints]\nworkspace = true"), "{} has no [lints]", package.name);
+    }
+}
+
+#[test]
+fn every_crate_has_the_name_of_its_folder_and_a_row_in_the_map() {
+    let map = std::fs::read_to_string(root().join("src/README.md")).unwrap();
+    for package in packages() {
+        let name = short(&package.name).unwrap_or(&package.name);
+        let folder = package.manifest_path.parent().unwrap().strip_prefix(root()).unwrap();
+        assert_eq!(folder.file_name(), Some(name));
+        let link = format!(
+            "[`{name}`]({})",
+            folder.strip_prefix("src").map_or(format!("../{folder}"), |path| path.to_string())
+        );
+        assert!(map.contains(&link), "add {link} to src/README.md");
     }
 }

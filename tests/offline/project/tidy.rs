@@ -124,3 +124,35 @@ fn no_developer_paths_in_files() {
     }
     assert_none("paths of a developer's machine", &found);
 }
+
+/// The files that contain a text, except those below the given paths.
+fn files_with(text: &str, except: &[&str]) -> Vec<String> {
+    let mut found = Vec::new();
+    for (path, content) in rust_files() {
+        let is_exempt =
+            path.ends_with("project/tidy.rs") || except.iter().any(|allowed| path.starts_with(allowed));
+        if content.contains(text) && !is_exempt {
+            found.push(path);
+        }
+    }
+    found
+}
+
+#[test]
+fn only_the_state_machine_knows_the_behavior_of_levels_that_are_not_served() {
+    let state_machine = ["src/types/src/feature.rs", "src/primitives/", "src/replica/src/machine/"];
+    assert_none("no client meets these levels", &files_with("replays_before", &state_machine));
+}
+
+#[test]
+fn only_the_crates_that_users_import_hide_items() {
+    assert_none(
+        "make the items private or plain",
+        &files_with("doc(hidden)", &["src/client/", "src/paxos/"]),
+    );
+}
+
+#[test]
+fn no_item_is_kept_only_for_old_programs() {
+    assert_none("delete the items, and give the step in the changelog", &files_with("#[deprecated", &[]));
+}
