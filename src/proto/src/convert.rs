@@ -18,13 +18,6 @@ pub(crate) fn retention<S: serde::Serializer>(retention: &i32, serializer: S) ->
     })
 }
 
-impl crate::admin::v1::Phase {
-    /// The former name of [`Self::Uninitialized`]. It also works as a pattern.
-    #[deprecated(note = "use `Phase::Uninitialized`")]
-    #[expect(non_upper_case_globals, reason = "it was a variant")]
-    pub const Blank: Self = Self::Uninitialized;
-}
-
 impl From<Error> for wire::Error {
     fn from(error: Error) -> Self {
         let fields = error.fields().iter().map(|field| wire::InvalidField {
@@ -48,9 +41,6 @@ impl From<wire::Error> for Error {
     fn from(error: wire::Error) -> Self {
         let code = ErrorCode::from_number(error.code);
         let plain = Self::new(code, error.message).with_ambiguity(error.may_have_happened);
-        if error.reason == 0 && error.fields.is_empty() {
-            return crate::older_errors::complete(plain);
-        }
         error.fields.into_iter().fold(plain.with_reason(Reason::from_number(error.reason)), |error, field| {
             let range =
                 field.range.map(|wire::OutOfRange { value, min, max }| OutOfRange { value, min, max });

@@ -24,14 +24,12 @@ mod convert;
 mod corked;
 #[cfg(feature = "crypto")]
 pub mod crypto;
-mod envelopes;
 #[cfg(feature = "grpc")]
 mod etcd_permission;
 mod kind;
 #[cfg(feature = "grpc")]
 mod known_fields;
 mod limited;
-mod older_errors;
 mod options;
 #[cfg(feature = "samples")]
 pub mod samples;
@@ -56,7 +54,6 @@ pub use etcd_permission::etcd_permission_limit;
 #[cfg(feature = "grpc")]
 pub use etcd_permission::limit_etcd_permission;
 pub use limited::{REQUEST_PARTS_MAX, decode_request};
-pub use older_errors::{is_blocked, restore_progress};
 #[cfg(feature = "grpc")]
 pub use synod_service_macro::service;
 
@@ -69,8 +66,8 @@ pub const ETCD_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/et
 /// The metadata key of the grant in calls to replicas: an encoded [`SignedGrant`](access::v1::SignedGrant).
 pub const GRANT_METADATA: &str = "synod-grant-bin";
 
-/// The metadata key with which a session stream declares that it has no primitive IDs of release `cd5f0c6`. The value is
-/// ignored. Without the key, a node without access control infers this from the requests.
+/// The metadata key with which a session stream tells a node of 0.1.3 that it is not from a client of the first release. The
+/// value is ignored.
 pub const CURRENT_IDS_METADATA: &str = "synod-current-ids";
 
 /// The call that opens a session stream with these frames. It has [`CURRENT_IDS_METADATA`].

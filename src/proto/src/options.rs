@@ -10,7 +10,7 @@ use crate::stream::v1::{
 
 impl OfType {
     /// Turns new options into those to store. They replace the `stored` ones, except for the rate and the maximum age of dead letters
-    /// of a queue: older clients and manifests do not know these, so only an explicit 0 removes them.
+    /// of a queue: a client or a manifest that omits these must not reset them, so only an explicit 0 removes them.
     pub fn complete(&mut self, stored: Option<&Self>) {
         let Self::Queue(new) = self else { return };
         let old = if let Some(Self::Queue(old)) = stored { *old } else { Default::default() };

@@ -23,11 +23,6 @@ struct ErrorInfo {
     reason: String,
 }
 
-/// The error as its receiver sees it.
-fn complete(error: Error) -> Error {
-    wire::Error::from(error).into()
-}
-
 #[test]
 fn error_round_trips_through_status() {
     for code in ErrorCode::ALL {
@@ -87,18 +82,14 @@ fn schema_has_every_code_and_type() {
 }
 
 #[test]
-fn reason_follows_from_code_and_message() {
-    for &reason in Reason::ALL.iter().filter(|reason| reason.title().is_some()) {
-        let older = Error::new(reason.code(), reason.error("too many").message());
-        assert_eq!(complete(older).reason(), Some(reason));
-    }
-    for (code, message, reason) in [
-        (ErrorCode::ResourceExhausted, "the replica is overloaded", Some(Reason::TooManyRequests)),
-        (ErrorCode::ResourceExhausted, "too many reads in flight", Some(Reason::TooManyRequests)),
-        (ErrorCode::NotHeld, "fencing token 3 is outdated", Some(Reason::OutdatedFence)),
-        (ErrorCode::Invalid, "the request has too many fields", None),
-        (ErrorCode::NotFound, "key not found", None),
+fn message_gives_an_error_no_reason_and_no_field() {
+    for (code, message) in [
+        (ErrorCode::ResourceExhausted, "the replica is overloaded"),
+        (ErrorCode::Invalid, "key not found"),
+        (ErrorCode::Invalid, "ttl_ms is 0: use 1 to 2"),
     ] {
-        assert_eq!(complete(Error::new(code, message)).reason(), reason, "{message}");
+        let received = Error::from(wire::Error::from(Error::new(code, message)));
+        assert_eq!(received.reason(), None, "{message}");
+        assert!(received.fields().is_empty(), "{message}");
     }
 }
