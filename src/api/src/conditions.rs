@@ -44,14 +44,6 @@ pub const UPGRADE_WARNING: &str = "UpgradeWarning";
 /// The policy has no effect while the condition is present.
 pub const RETAINED: &str = "Retained";
 
-/// The parts of the message of [`READY`] by which earlier releases follow a restore. New programs read `status.restore`.
-pub mod restore {
-    /// Is followed by the progress of a partition, as in `35%`.
-    pub const PROGRESS: &str = "restoring the backup: ";
-    /// Is followed by the cause.
-    pub const FAILED: &str = "cannot restore the backup: ";
-}
-
 /// Reasons of the conditions.
 pub mod reasons {
     /// The cluster matches the spec.

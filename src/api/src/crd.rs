@@ -6,8 +6,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube::CustomResourceExt;
 use serde_json::json;
 
-use crate::Primitive;
-use crate::v1alpha1::{GroupClient, PartitionGroup};
+use crate::v1alpha1::{GroupClient, PartitionGroup, Primitive};
 
 /// The definitions of all custom resources. Later versions append theirs.
 pub fn crds() -> Vec<CustomResourceDefinition> {

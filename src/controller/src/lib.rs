@@ -5,8 +5,6 @@
 //! - [`backup`]: the settings of nodes for backups, and the restore of a backup into a new group.
 //! - [`service`]: the gRPC service with which clients discover groups.
 //!
-//! The working forms of the first two are in the module `internal`.
-//!
 //! Invariants:
 //! - Code that decides does no I/O, and code that does I/O makes no decisions.
 //! - At most one disruptive step per partition is in progress. Each step is checked to be safe before it starts.

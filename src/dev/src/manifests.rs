@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use synod_api::v1alpha1::manifest::{
     Manifest, Object, Severity, {self},
 };
-use synod_api::v1alpha1::{PartitionGroup, TlsType};
-use synod_api::{Location, Primitive, Problem};
+use synod_api::v1alpha1::{PartitionGroup, Primitive, TlsType};
+use synod_api::{Location, Problem};
 use synod_controller::service::GroupKey;
 use synod_types::DEFAULT_NAMESPACE;
 

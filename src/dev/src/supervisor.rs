@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use futures::future::join_all;
-use synod_api::Primitive;
+use synod_api::v1alpha1::Primitive;
 use synod_controller::service::{
     Access, Atomix2019Controller, Catalog, ControllerService, Directory as _, GroupKey, Groups, PrimitiveKey,
     create_primitive, options_of,

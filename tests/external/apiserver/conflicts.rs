@@ -11,8 +11,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::{Api, Client, Resource};
 use serde_json::{Value, json};
-use synod_api::Primitive;
-use synod_api::v1alpha1::PartitionGroup;
+use synod_api::v1alpha1::{PartitionGroup, Primitive};
 use synod_harness::{DEADLINE, eventually_blocking};
 use tokio::time::Instant;
 

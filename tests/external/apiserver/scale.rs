@@ -21,8 +21,7 @@ use kube::runtime::watcher::Event;
 use kube::{Api, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use synod_api::Primitive;
-use synod_api::v1alpha1::PartitionGroup;
+use synod_api::v1alpha1::{PartitionGroup, Primitive};
 use synod_harness::{DEADLINE, check, eventually, eventually_blocking_within, soon};
 use tokio::time::sleep;
 

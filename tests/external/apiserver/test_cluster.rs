@@ -7,8 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
-use synod_api::Primitive;
-use synod_api::v1alpha1::PartitionGroup;
+use synod_api::v1alpha1::{PartitionGroup, Primitive};
 use synod_harness::eventually_blocking;
 
 use crate::control_plane::{ControlPlane, Operator};

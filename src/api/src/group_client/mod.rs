@@ -1,8 +1,5 @@
 //! The custom resource `GroupClient`: a client with a certificate of its own, which the operator keeps in a Secret.
-#![cfg_attr(
-    feature = "kubernetes",
-    expect(unreachable_pub, reason = "the derive of the schema repeats each struct inside a function")
-)]
+#![expect(unreachable_pub, reason = "the derive of the schema repeats each struct inside a function")]
 
 mod rules;
 mod spec;

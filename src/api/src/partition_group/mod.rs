@@ -1,8 +1,5 @@
 //! The custom resource `PartitionGroup`: N partitions with R replicas each.
-#![cfg_attr(
-    feature = "kubernetes",
-    expect(unreachable_pub, reason = "the derive of the schema repeats each struct inside a function")
-)]
+#![expect(unreachable_pub, reason = "the derive of the schema repeats each struct inside a function")]
 
 mod atomix_2019;
 mod backup;

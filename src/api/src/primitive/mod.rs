@@ -1,8 +1,5 @@
 //! The custom resource `Primitive`: a primitive that the operator creates in a group.
-#![cfg_attr(
-    feature = "kubernetes",
-    expect(unreachable_pub, reason = "the derive of the schema repeats each struct inside a function")
-)]
+#![expect(unreachable_pub, reason = "the derive of the schema repeats each struct inside a function")]
 
 mod options;
 pub(crate) mod rules;

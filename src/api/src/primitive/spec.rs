@@ -200,7 +200,7 @@ pub struct PrimitiveSpec {
     pub objects: Option<ObjectsOptions>,
 }
 
-impl crate::Primitive {
+impl Primitive {
     /// The name of the primitive for clients: `spec.name`, or the name of the object.
     pub fn primitive_name(&self) -> &str {
         let of_object = || self.metadata.name.as_deref().unwrap_or_default();

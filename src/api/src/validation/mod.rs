@@ -36,8 +36,8 @@ use structure::Walk;
 pub(crate) use structure::described;
 pub(crate) use suggest::{nearest, one_of, quoted};
 
-use crate::v1alpha1::{GroupClient, PartitionGroup};
-use crate::{Primitive, Problem};
+use crate::Problem;
+use crate::v1alpha1::{GroupClient, PartitionGroup, Primitive};
 
 /// Maximum number of problems reported for one object.
 pub(crate) const PROBLEMS_MAX: usize = 50;

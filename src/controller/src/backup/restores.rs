@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use synod_api::conditions::reasons;
-use synod_api::conditions::restore::{FAILED, PROGRESS};
 use synod_api::v1alpha1::{FromBackupSpec, PartitionGroupSpec};
 use synod_proto::admin::v1::RestoreResponse;
 use synod_types::{Error, PartitionId};
@@ -102,8 +101,8 @@ impl Progress {
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Loading(percent) => write!(f, "{PROGRESS}{percent}%"),
-            Self::Failed(cause) => write!(f, "{FAILED}{cause}"),
+            Self::Loading(percent) => write!(f, "restoring the backup: {percent}%"),
+            Self::Failed(cause) => write!(f, "cannot restore the backup: {cause}"),
             Self::Found(backup) => f.write_str(backup),
             Self::Unreadable(cause) => write!(f, "cannot check for the backup of an earlier group: {cause}"),
         }

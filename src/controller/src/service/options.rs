@@ -9,7 +9,7 @@ use synod_proto::{
 };
 
 /// The options in the spec of a primitive.
-pub fn options_of(primitive: &synod_api::Primitive) -> Option<Options> {
+pub fn options_of(primitive: &synod_api::v1alpha1::Primitive) -> Option<Options> {
     let spec = &primitive.spec;
     // The CRD allows only the options of the kind.
     let options = [
@@ -122,7 +122,7 @@ mod tests {
                 .map(|name| (name.as_str().unwrap().to_owned(), json!(1)))
                 .collect::<serde_json::Map<_, _>>()
                 .into();
-            let primitive = synod_api::Primitive::new("name", serde_json::from_value(spec).ok()?);
+            let primitive = synod_api::v1alpha1::Primitive::new("name", serde_json::from_value(spec).ok()?);
             options_of(&primitive)?.of_type?.kind()
         };
         let mut declared: Vec<_> =

@@ -46,8 +46,8 @@ pub struct PrimitiveKey {
     pub name: String,
 }
 
-impl From<&synod_api::Primitive> for PrimitiveKey {
-    fn from(primitive: &synod_api::Primitive) -> Self {
+impl From<&synod_api::v1alpha1::Primitive> for PrimitiveKey {
+    fn from(primitive: &synod_api::v1alpha1::Primitive) -> Self {
         Self {
             application: primitive.spec.application.clone(),
             kind: primitive.spec.kind.into(),

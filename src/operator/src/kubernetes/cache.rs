@@ -27,8 +27,8 @@ use kube::runtime::watcher::{
 use kube::runtime::{WatchStreamExt as _, reflector as reflect};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
-use synod_api::v1alpha1::{GroupClient, PartitionGroup};
-use synod_api::{Primitive, labels};
+use synod_api::labels;
+use synod_api::v1alpha1::{GroupClient, PartitionGroup, Primitive};
 use tokio::task::JoinSet;
 
 use super::client::changes::ClientChanges;

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use kube::ResourceExt as _;
 use kube::runtime::reflector::Store;
 use kube::runtime::watcher::Event;
-use synod_api::Primitive;
-use synod_api::v1alpha1::{PartitionGroup, PartitionPhase, PartitionStatus};
+use synod_api::v1alpha1::{PartitionGroup, PartitionPhase, PartitionStatus, Primitive};
 
 use super::directory::namespace_of;
 use synod_controller::service::GroupKey;

@@ -404,7 +404,10 @@ impl Reconcilers<'_> {
         }
     }
 
-    async fn primitives(&self, queue: impl futures::Stream<Item = ObjectRef<synod_api::Primitive>> + Send) {
+    async fn primitives(
+        &self,
+        queue: impl futures::Stream<Item = ObjectRef<synod_api::v1alpha1::Primitive>> + Send,
+    ) {
         let context = primitive::Context {
             client: self.client.clone(),
             cache: self.cache.clone(),

@@ -11,8 +11,7 @@ use kube::api::{
 };
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde_json::{Value, json};
-use synod_api::Primitive;
-use synod_api::v1alpha1::PartitionGroup;
+use synod_api::v1alpha1::{PartitionGroup, Primitive};
 use tokio::time::sleep;
 
 use super::snapshot::{

@@ -9,8 +9,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
-use synod_api::Primitive;
-use synod_api::v1alpha1::PartitionGroup;
+use synod_api::v1alpha1::{PartitionGroup, Primitive};
 
 /// The objects of a namespace, by kind and name.
 pub(super) type Snapshot = BTreeMap<String, Value>;

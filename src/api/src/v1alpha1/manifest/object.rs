@@ -4,9 +4,9 @@ use std::fmt;
 
 use serde_json::Value;
 
-use crate::v1alpha1::{GroupClient, PartitionGroup};
+use crate::v1alpha1::{GroupClient, PartitionGroup, Primitive, PrimitiveKind};
 use crate::validation::{Finding, Kind, Path, Step, described, nearest, one_of, quoted};
-use crate::{API_VERSION, GROUP, Primitive, PrimitiveKind};
+use crate::{API_VERSION, GROUP};
 
 /// A custom resource.
 #[derive(Clone, Debug, PartialEq)]

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::*;
-use crate::PrimitiveKind;
+use crate::v1alpha1::PrimitiveKind;
 use crate::v1alpha1::{DeletionPolicy, ProtocolType, StorageSpec, UpdateType};
 use crate::validation::PROBLEMS_MAX;
 

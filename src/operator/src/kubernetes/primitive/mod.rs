@@ -19,8 +19,8 @@ use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
 use synod_api::conditions::{READY, RETAINED, reasons};
-use synod_api::v1alpha1::PrimitiveStatus;
-use synod_api::{Primitive, names};
+use synod_api::names;
+use synod_api::v1alpha1::{Primitive, PrimitiveStatus};
 use synod_types::{Error, ErrorCode, EtcdPermission, Reason};
 
 use self::standing::{Obstacle, declares_too, overlooks, overrules, retains_too};

@@ -6,9 +6,8 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
-use synod_api::Primitive;
 use synod_api::conditions::{READY, RECONCILING, RETAINED, reasons};
-use synod_api::v1alpha1::DeletionPolicy;
+use synod_api::v1alpha1::{DeletionPolicy, Primitive};
 use synod_controller::service::{PrimitiveKey, options_of};
 
 use super::super::condition::{NewCondition, PROGRESS_DEADLINE, Verdict, find};

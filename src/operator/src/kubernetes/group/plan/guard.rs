@@ -8,8 +8,10 @@ use kube::ResourceExt as _;
 use synod_api::conditions::{
     reasons, {self},
 };
-use synod_api::v1alpha1::{DeletionPolicy, PartitionGroup, PartitionGroupSpec, PartitionPhase, VolumePolicy};
-use synod_api::{Primitive, labels};
+use synod_api::labels;
+use synod_api::v1alpha1::{
+    DeletionPolicy, PartitionGroup, PartitionGroupSpec, PartitionPhase, Primitive, VolumePolicy,
+};
 use synod_controller::membership::{Action, Replica, Step, can_decommission, copies, has_quorum};
 
 use super::rollout::Rollout;

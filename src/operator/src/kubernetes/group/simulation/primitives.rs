@@ -4,8 +4,7 @@
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use serde_json::json;
-use synod_api::Primitive;
-use synod_api::v1alpha1::DeletionPolicy;
+use synod_api::v1alpha1::{DeletionPolicy, Primitive};
 
 use super::{Run, seeds};
 use crate::kubernetes::condition::{merge, whole_seconds};
