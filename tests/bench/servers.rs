@@ -13,7 +13,7 @@ use synod_harness::{
 };
 use synod_proto::admin::v1::RaiseFeatureLevelRequest;
 use synod_tests::running::Register;
-use synod_types::Limits;
+use synod_types::{FeatureLevel, Limits};
 
 use crate::cases::{Client, Set, Turn};
 use crate::{Arguments, slow_disk};
@@ -380,8 +380,8 @@ impl Servers {
             // Allow the sessions of the load generator in addition to the idle ones, and as much history as etcd.
             limits: Some((&Limits { sessions: 1_000_000, state_bytes: 8 << 30, ..Limits::default() }).into()),
             bootstrapped_ms: 1,
-            // The program can be that of an older release.
-            is_first_level: true,
+            // The program can be that of the last release.
+            feature_level: FeatureLevel::OLDEST_SERVED,
         };
         let administrator = certificates.issue(&[&format!("synod://{}/admin", settings.group)]);
         let contact = |it: &MemberConfig| {

@@ -55,32 +55,40 @@ fn duration(ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use synod_proto::types::v1::Error as WireError;
     use synod_types::ErrorCode;
 
     use super::*;
 
     #[test]
-    fn fields_in_messages_of_older_nodes_become_options_with_units() {
-        for (message, expected) in [
-            ("ttl_ms is 0: use 1 to 315360000000", "the time to live is 0s: use 1ms to 3650d"),
-            ("visibility_ms is 172800000: use 100 to 86400000", "--visibility is 2d: use 100ms to 24h"),
+    fn fields_become_options_with_units() {
+        let out_of_range = |fields: &[&str], [value, min, max]: [u64; 3]| {
+            let range = OutOfRange { value, min, max };
+            let error = Error::new(ErrorCode::Invalid, format!("{} {range}", fields.join(" or ")));
+            fields.iter().fold(error, |error, field| error.with_field(*field, Some(range)))
+        };
+        let too_many =
+            Error::new(ErrorCode::Invalid, "the request has 65 values of backoff_ms: use at most 64");
+        for (error, expected) in [
+            (out_of_range(&["ttl_ms"], [0, 1, 315_360_000_000]), "the time to live is 0s: use 1ms to 3650d"),
             (
-                "stream \"a_ms\": max_consumers is 2000: use 0 to 1000",
+                out_of_range(&["visibility_ms"], [172_800_000, 100, 86_400_000]),
+                "--visibility is 2d: use 100ms to 24h",
+            ),
+            (
+                out_of_range(&["max_consumers"], [2000, 0, 1000]).context("stream \"a_ms\""),
                 "stream \"a_ms\": --max-consumers is 2000: use 0 to 1000",
             ),
             (
-                "the request has 65 values of backoff_ms: use at most 64",
+                too_many.with_field("backoff_ms", None),
                 "the request has 65 values of --backoff: use at most 64",
             ),
-            ("key \"ttl_ms 5\" not found", "key \"ttl_ms 5\" not found"),
+            (Error::new(ErrorCode::Invalid, "key \"ttl_ms 5\" not found"), "key \"ttl_ms 5\" not found"),
             (
-                "backoff_ms or inactive_ms is 1: use 100 to 86400000",
+                out_of_range(&["backoff_ms", "inactive_ms"], [1, 100, 86_400_000]),
                 "--backoff or --expires-after is 1ms: use 100ms to 24h",
             ),
         ] {
-            let sent = WireError::from(Error::new(ErrorCode::Invalid, message));
-            assert_eq!(replace(&sent.into()), expected);
+            assert_eq!(replace(&error), expected);
         }
     }
 

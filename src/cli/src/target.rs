@@ -11,6 +11,7 @@ use synod_client::controller::{
     Controller, {self},
 };
 use synod_client::{Client, ClientBuilder, Consistency, ErrorCode, Group, Trust};
+use synod_types::Reason;
 
 use crate::exit::{Exit, Failure};
 use crate::{input, kubectl, progress};
@@ -194,7 +195,7 @@ impl Target {
 
     /// Returns a client builder with these options, for the primitives of an application.
     pub fn application_builder(&self, owner: &Owner) -> ClientBuilder {
-        // `synod atomix` prefers the addresses to a controller, as in all releases.
+        // `synod atomix` prefers the addresses to a controller.
         let builder = self.builder();
         owner.configure(if self.ignores_addresses() { self.direct.configure(builder) } else { builder })
     }
@@ -303,8 +304,8 @@ impl Target {
     /// Converts an error of the controller. Adds a hint if the controller is unavailable.
     fn unreachable(&self, error: synod_client::Error) -> Failure {
         let is_unavailable = matches!(error.code(), ErrorCode::Unavailable | ErrorCode::Timeout);
-        // The controller has answered for a hibernated group.
-        let hint = if error.message().contains("has no nodes: ") {
+        let is_hibernated = synod_types::Error::from(error.clone()).reason() == Some(Reason::NoNodes);
+        let hint = if is_hibernated {
             "start the group, and wait until it is ready".to_owned()
         } else {
             self.controller_hint()

@@ -382,26 +382,24 @@ async fn group_keeps_its_data_and_clients_while_nodes_are_replaced() {
     machines.ok("group apply").await;
     let statuses = [machines.admin("a").status().await.unwrap(), machines.admin("d").status().await.unwrap()];
     let mut replicas = statuses.iter().flat_map(|status| &status.replicas);
-    assert!(replicas.any(|it| it.limits.as_ref().unwrap().waiters == 7 && it.feature_level > 1));
+    assert!(
+        replicas
+            .any(|it| it.limits.as_ref().unwrap().waiters == 7
+                && it.feature_level == it.supported_feature_level)
+    );
 }
 
 #[tokio::test]
-#[expect(deprecated)]
-async fn limit_of_messages_follows_the_file_also_through_the_earlier_library() {
+async fn limit_of_messages_follows_the_file() {
     let mut machines = Machines::new(1).await;
     machines.write("group.yaml", "a", "limits: {messageBytes: 2Mi}");
     machines.start("a").await;
     let limits = async || machines.admin("a").status().await.unwrap().replicas[0].limits.unwrap();
-    let mut file = synod_machines::GroupFile::read(&machines.dir.path().join("group.yaml")).unwrap();
-    let tls = synod_machines::read_tls_dir(&file.tls_dir().unwrap()).unwrap();
-    let mut library = synod_machines::Machines::of_file(&file, Some(tls));
-    let pace = synod_machines::Pace::new(DEADLINE, DEADLINE, |_| {});
-    library.init(&file, pace).await.unwrap();
-    assert!(library.describe().await.unwrap().ready);
+    machines.ok("group init").await;
     assert_eq!(limits().await.message_bytes, 2 << 20);
 
-    file.spec.limits.get_or_insert_default().waiters = Some(7);
-    assert!(library.apply(&file, &[], pace).await.unwrap());
+    machines.write("group.yaml", "a", "limits: {messageBytes: 2Mi, waiters: 7}");
+    machines.ok("group apply").await;
     assert_eq!(limits().await.waiters, 7);
 
     machines.write("group.yaml", "a", "limits: {messageBytes: 3Mi}");

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 /// own scheduled start.
 const GRAIN: Duration = Duration::from_micros(100);
 
-/// Maximum number of operations that are released at once.
+/// Maximum number of operations that start at once.
 const BURST: u64 = 10_000;
 
 /// Decides when the next operation starts.
@@ -82,17 +82,17 @@ impl Arrivals {
     }
 
     fn tick(&self) {
-        let mut released = 0_u64;
+        let mut started = 0_u64;
         while !self.is_over.load(Ordering::Relaxed) {
             let passed = self.begin.elapsed().as_nanos();
             // The first operation starts immediately, not after one interval.
             let scheduled = 1 + passed * u128::from(self.per_second) / 1_000_000_000;
             let due = u64::try_from(scheduled).unwrap_or(u64::MAX);
-            let more = due.saturating_sub(released).min(BURST);
+            let more = due.saturating_sub(started).min(BURST);
             let has_capacity = self.due.available_permits() < Semaphore::MAX_PERMITS / 2;
             if more > 0 && has_capacity {
                 self.due.add_permits(usize::try_from(more).unwrap_or(0));
-                released += more;
+                started += more;
             } else {
                 std::thread::sleep(GRAIN);
             }

@@ -59,7 +59,7 @@ pub(super) struct Configure<T> {
 
 impl<T: Args> Args for Configure<T> {
     fn augment_args(command: Command) -> Command {
-        // It asks for what always happens.
+        // `--merge` has no effect: a command always keeps the options that it does not name.
         let merge = Arg::new("merge").long("merge").action(ArgAction::SetTrue).hide(true);
         let unset = Arg::new("unset").long("unset").value_name("OPTION").action(ArgAction::Append);
         T::augment_args(command).arg(merge).arg(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
-use synod_client::{ErrorCode, Result};
+use synod_client::Result;
 
 use super::records;
 use super::show::Show;
@@ -63,13 +63,9 @@ impl<'a> Ttls<'a> {
         if printing.is_text() {
             return Ok(BTreeMap::new());
         }
-        let found = match self.of_key {
+        match self.of_key {
             Some(key) => group.hash(name).ttls_left(key, keys).await,
             None => group.ttls_left(kind, name, keys).await,
-        };
-        match found {
-            Err(error) if error.code() == ErrorCode::NotSupported => Ok(BTreeMap::new()),
-            found => found,
         }
     }
 

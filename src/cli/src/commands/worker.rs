@@ -82,7 +82,7 @@ pub(super) struct Worker {
     /// Exit when no message is ready, delayed or in progress, instead of waiting for new ones.
     #[arg(long)]
     until_empty: bool,
-    /// Asks for what always happens.
+    /// Has no effect: no log or error has the payload.
     #[arg(long = "hide-payload", hide = true)]
     _hide_payload: bool,
     /// Command to run, with its arguments. It reads the message from standard input.

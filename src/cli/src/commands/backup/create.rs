@@ -96,7 +96,7 @@ impl Arguments {
         Ok(())
     }
 
-    /// Fails if the file would be plain text although the group has a key. Nodes of earlier releases do not report theirs.
+    /// Fails if the file would be plain text although the group has a key. Nodes of 0.1.3 do not report theirs.
     async fn check_encryption(&self, leaders: &Leaders<'_>) -> Result<(), Failure> {
         let is_plain_file = self.file.is_some() && self.keys.is_none() && !self.unencrypted;
         if is_plain_file && leaders.statuses().await?.iter().any(|it| it.encrypts_backup == Some(true)) {

@@ -13,7 +13,6 @@ use synod_api::v1alpha1::manifest::{
 use synod_api::v1alpha1::{LATEST, PARTITIONS_MAX};
 use synod_backup::{Credentials, Repository, format_time, source_warning};
 use synod_client::controller::Group;
-use synod_proto::restore_progress;
 use tokio::time::{Instant, sleep};
 
 use super::blocking;
@@ -123,12 +122,8 @@ impl Arguments {
         })?;
         let Group { namespace, name, .. } = wait_until_ready(&target).await?;
         if kubectl::has_cluster() {
-            until = Some(kubectl::group_field(&namespace, &name, ".status.restoredFrom.time").await?);
-        }
-        // An operator of an earlier release ignores the field.
-        if until.as_ref().is_some_and(String::is_empty) {
-            let message = "the operator cannot restore backups, and has created an empty group";
-            return Err(Failure::new(Exit::FAULT, message).hint("delete the group, and upgrade the operator"));
+            let time = kubectl::group_field(&namespace, &name, ".status.restoredFrom.time").await?;
+            until = (!time.is_empty()).then_some(time);
         }
         if let Some(time) = until.as_ref().and_then(|it| it.parse::<Timestamp>().ok()) {
             let age = Duration::from_secs(
@@ -229,7 +224,7 @@ async fn wait_until_ready(target: &Target) -> Result<Group, Failure> {
     loop {
         let (restore, message) = match target.describe().await {
             Ok(group) if group.ready => return Ok(group),
-            Ok(group) => (restore_progress(&group), group.message),
+            Ok(group) => (group.restore, group.message),
             Err(failure) if failure.exit == Exit::NOT_FOUND && started.elapsed() < UNKNOWN_MAX => {
                 (None, failure.message)
             }

@@ -2,14 +2,13 @@
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::sync::Once;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use synod_client::internal::add_duplicate_windows;
 use synod_client::keyspace::Step;
 use synod_client::stream::NewMessage;
-use synod_client::{ErrorCode, Hash, IndexedMap, Keyspace, List, Map, MultiMap, Queue, Result, Set, Stream};
+use synod_client::{Hash, IndexedMap, Keyspace, List, Map, MultiMap, Queue, Result, Set, Stream};
 
 use super::entry::Accepts::{
     Anything, Key, Name, Text, {self},
@@ -19,7 +18,6 @@ use super::entry::{
     until,
 };
 use super::message_record::MessageRecord;
-use crate::progress::notice;
 
 /// Maximum size of the entries in one request, unless it has only one.
 const REQUEST_BYTES_MAX: usize = 512 << 10;
@@ -164,7 +162,7 @@ impl Collection {
                 let push = queue.push(all.map(|[value, ..]| value.clone())).priority(first.priority);
                 let push =
                     with(with(push, ttl, |push, ttl| push.ttl(ttl)), delay, |push, delay| push.delay(delay));
-                // Records require feature level 4.
+                // Without IDs there are no duplicates to count, so the response can be small.
                 if entries.iter().all(|entry| entry.record.is_none()) {
                     return push.await.map(|()| 0);
                 }
@@ -196,20 +194,11 @@ impl Collection {
     }
 }
 
-/// Below feature level 5, the import continues without the windows.
+/// Adds the duplicate windows of finished messages, except those that have ended.
 async fn add_windows(queue: &Queue, entries: &[Entry], now: Timestamp) -> Result<()> {
-    static WARNING: Once = Once::new();
     let windows = Vec::from_iter(entries.iter().filter_map(|entry| entry.record.as_ref()?.window(now)));
     if windows.is_empty() {
         return Ok(());
     }
-    match add_duplicate_windows(queue, windows).await {
-        Err(error) if error.code() == ErrorCode::NotSupported => {
-            WARNING.call_once(|| {
-                notice("warning: skipped the IDs of finished messages, which need feature level 5: a push can repeat them");
-            });
-            Ok(())
-        }
-        added => added,
-    }
+    add_duplicate_windows(queue, windows).await
 }

@@ -2,18 +2,16 @@
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
 use synod_client::ErrorCode;
-use synod_client::internal::{export_page, import_step, keyspace_state};
+use synod_client::internal::{export_page, import_step};
 use synod_client::keyspace::Keyspace;
 use synod_etcd_file::{Checksum, Error, Snapshot, Summary};
 use synod_proto::keyspace::v1::import_request::{Abort, Add, Begin, Commit, Step};
 use synod_proto::keyspace::v1::record::Item;
 use synod_proto::keyspace::v1::{ExportRequest, ImportRequest, ImportResponse, Record};
-use tokio::time::{Instant, sleep};
 
 use super::live;
 use super::steps::{STEP_BYTES, Steps, bytes};
@@ -22,9 +20,6 @@ use crate::output::{Row, quoted};
 use crate::stop::Stop;
 use crate::target::{Owner, Target};
 use crate::{files, progress};
-
-/// Maximum time to wait for the feature level, which a new group gets shortly after it is ready.
-pub(super) const LEVEL_WAIT: Duration = Duration::from_secs(20);
 
 /// After this many pages, the comparison tells the group that the import is not idle.
 const PAGES_PER_STEP: u64 = 16;
@@ -165,9 +160,6 @@ impl Import<'_> {
             auth_revision: snapshot.auth_revision,
             skip_revisions: self.source.bump_revision,
         };
-        if commit.skip_revisions {
-            stop.or(self.check_level()).await?;
-        }
         self.id = stop.or(self.begin(snapshot)).await?;
         let copying = async {
             self.add(snapshot, summary).await?;
@@ -187,36 +179,11 @@ impl Import<'_> {
         Err(failure)
     }
 
-    /// A node of an earlier release would ignore the request to skip revisions.
-    async fn check_level(&self) -> Result<(), Failure> {
-        let deadline = Instant::now() + LEVEL_WAIT;
-        loop {
-            match keyspace_state(&self.keyspace).await {
-                Ok(state) if state.supports_moves => return Ok(()),
-                Err(error) if error.code() != ErrorCode::NotSupported => return Err(self.not_imported(error)),
-                _ if Instant::now() < deadline => sleep(Duration::from_millis(200)).await,
-                _ => {
-                    return Err(Failure::usage(
-                        "nothing was imported: --bump-revision needs feature level 4",
-                    )
-                    .hint("update all nodes, and remove or raise spec.featureLevel"));
-                }
-            }
-        }
-    }
-
     /// Returns the ID of the import.
     async fn begin(&self, snapshot: &Snapshot) -> Result<u64, Failure> {
         let begin = Begin { revision: snapshot.revision, compacted_revision: snapshot.compacted_revision };
-        let deadline = Instant::now() + LEVEL_WAIT;
-        loop {
-            match self.step(Step::Begin(begin)).await {
-                Err(error) if error.code() == ErrorCode::NotSupported && Instant::now() < deadline => {
-                    sleep(Duration::from_millis(200)).await;
-                }
-                begun => return Ok(begun.map_err(|error| self.not_imported(error))?.import_id),
-            }
-        }
+        let begun = self.step(Step::Begin(begin)).await.map_err(|error| self.not_imported(error))?;
+        Ok(begun.import_id)
     }
 
     async fn step(&self, step: Step) -> synod_client::Result<ImportResponse> {

@@ -70,7 +70,6 @@ impl Arguments {
         let results = match id {
             Some(id) => push.id(id).enqueue().await?,
             None if print_id => push.enqueue().await?,
-            // Unlike `enqueue`, this works at every feature level.
             None => return Ok(push.await?),
         };
         for Enqueued { id, duplicate, .. } in results {

@@ -18,7 +18,6 @@ use super::link::Link;
 use super::source::{ATTEMPT, GLANCE};
 use super::spool::unusable;
 use super::{Mover, OUTAGE_MAX, RETRY_PAUSE, snapshot, unconfirmed};
-use crate::commands::import::etcd::LEVEL_WAIT;
 use crate::exit::{Exit, Failure};
 use crate::output::quoted;
 
@@ -37,11 +36,10 @@ impl Mover<'_> {
     /// Lists all problems of a new move.
     pub(super) async fn check(&mut self, state: StateResponse) -> Result<(), Failure> {
         let mut findings = Findings::default();
-        let supports_moves = self.check_group(state, &mut findings).await?;
+        self.check_unused(&state, &mut findings);
         check_syntax(self.options, &mut findings).await;
         match self.check_etcd(&mut findings).await {
-            Ok(has_users) if supports_moves => self.compare(Moment::Start, has_users, &mut findings).await,
-            Ok(_) => {}
+            Ok(has_users) => self.compare(Moment::Start, has_users, &mut findings).await,
             Err(failure) => {
                 findings.add(&failure);
                 // The ports of the group can show what is wrong with the options.
@@ -185,26 +183,13 @@ impl Mover<'_> {
             .await
     }
 
-    /// Returns whether the feature level allows a move.
-    async fn check_group(&self, mut state: StateResponse, findings: &mut Findings) -> Result<bool, Failure> {
-        let deadline = Instant::now() + LEVEL_WAIT;
-        while !state.supports_moves && Instant::now() < deadline {
-            sleep(GLANCE).await;
-            state = self.group.state().await?;
-        }
-        if !state.supports_moves {
-            findings.problem(
-                "a move needs feature level 4",
-                "update all nodes, and remove or raise spec.featureLevel",
-            );
-        }
+    fn check_unused(&self, state: &StateResponse, findings: &mut Findings) {
         let name = quoted(self.name);
         if state.state() != State::Unused {
             let remedy =
                 format!("use a new group, or delete all its data: synod primitive delete keyspace {name}");
             findings.problem(format!("the keyspace {name} was already written"), &remedy);
         }
-        Ok(state.supports_moves)
     }
 
     /// Returns whether etcd has its users enabled.

@@ -94,12 +94,8 @@ impl Mover<'_> {
         }
         differences.extend(remarks(port));
         let Ok(listens_on) = port.listen_address.parse() else {
-            let message = "the node is too old to report which callers its etcd port admits";
-            differences.push(Difference::new(
-                Class::Unknown,
-                message,
-                "update all nodes to the version of this command",
-            ));
+            let message = "the node does not report which callers its etcd port admits";
+            differences.push(Difference::new(Class::Unknown, message, "update all nodes to 0.2.0 or later"));
             return differences;
         };
         let trust =
