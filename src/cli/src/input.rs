@@ -14,6 +14,7 @@ use bytes::Bytes;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use jiff::fmt::friendly::SpanParser;
 use jiff::{SpanRelativeTo, Timestamp};
+use synod_api::decode_text;
 use synod_client::PrimitiveKind;
 
 use crate::exit::{Exit, Failure};
@@ -99,9 +100,8 @@ pub(crate) fn bytes_or_input(argument: Vec<u8>) -> Result<Vec<u8>, String> {
     read_all(io::stdin().lock()).map_err(|failure| failure.message)
 }
 
-/// Decodes base64, also with line breaks, a byte order mark or no padding.
+/// Decodes base64, also with line breaks or no padding.
 pub(crate) fn base64(text: &[u8]) -> Result<Bytes, base64::DecodeError> {
-    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
     let mut symbols: Vec<u8> = text.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
     symbols.resize(symbols.len().next_multiple_of(4), b'=');
     STANDARD.decode(symbols).map(Bytes::from)
@@ -135,10 +135,12 @@ impl ValueArgument {
         if !self.base64 {
             return Ok(self.value);
         }
-        base64(&self.value).map_err(|error| {
-            Failure::usage(format!("invalid base64 value: {error}"))
+        let invalid = |problem: String| {
+            Failure::usage(format!("invalid base64 value: {problem}"))
                 .hint("omit --base64 to write the value unchanged")
-        })
+        };
+        let text = decode_text(&self.value).map_err(invalid)?;
+        base64(text.as_bytes()).map_err(|error| invalid(error.to_string()))
     }
 }
 
@@ -200,6 +202,7 @@ mod tests {
         assert_eq!(value(b"", false).read().unwrap(), &b""[..]);
         assert_eq!(value(b"/w==", true).read().unwrap(), &b"\xff"[..]);
         assert_eq!(value(b"\xef\xbb\xbfYWJj\r\nZA\r\n", true).read().unwrap(), &b"abcd"[..]);
+        assert_eq!(value(b"\xff\xfeY\0Q\0\r\0\n\0", true).read().unwrap(), &b"a"[..]);
         assert_eq!(value(b"no!", true).read().unwrap_err().exit, Exit::USAGE);
     }
 

@@ -39,7 +39,7 @@ fn hides_formula(cell: &[u8], delimiter: u8) -> bool {
     parts.any(|part| part.iter().find(|byte| **byte != b'"').is_some_and(|byte| b"=+-@".contains(byte)))
 }
 
-/// Returns the name of a column, for a comparison. Each of several concatenated files has a byte order mark.
+/// Returns the name of a column, for a comparison. The header of a second, concatenated file still has its byte order mark.
 fn normalized(cell: &str) -> String {
     cell.trim_start_matches('\u{feff}').trim().to_lowercase()
 }
