@@ -318,17 +318,26 @@ async fn settings_files_import_as_keys_and_values() {
 }
 
 #[tokio::test]
-async fn export_to_a_json_file_is_an_array_or_warns() {
+async fn export_to_a_json_file_is_an_array_that_imports_again() {
     let synod = Synod::start(1, 1).await;
-    let file = synod.dir.path().join("steps.json");
+    let path = synod.dir.path().join("steps.json");
+    let file = path.to_str().unwrap();
     for count in 0..3 {
         let array = synod.run(&words("list export steps --format json")).await;
         assert_eq!(serde_json::from_str::<Vec<serde_json::Value>>(&array.out).unwrap().len(), count);
         synod.line("list append steps a").await;
     }
-    let output = synod.run(&["list", "export", "steps", file.to_str().unwrap()]).await;
-    assert!(output.code == 0 && output.err.contains("--format json "), "{output:?}");
-    assert_eq!(std::fs::read_to_string(&file).unwrap(), "{\"value\":\"a\"}\n".repeat(3));
+    synod.ok(&["list", "export", "steps", file]).await;
+    let entries: Vec<serde_json::Value> = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
+    assert_eq!(entries.len(), 3);
+    synod.ok(&["list", "import", "copy", file]).await;
+    let lines = "{\"value\":\"a\"}\n".repeat(3);
+    assert_eq!(synod.line("list export copy").await, lines);
+
+    synod.ok(&["list", "export", "steps", file, "--format", "jsonl"]).await;
+    assert_eq!(std::fs::read_to_string(file).unwrap(), lines);
+    let yaml = synod.run(&["list", "export", "steps", path.with_extension("yaml").to_str().unwrap()]).await;
+    assert!(yaml.code == 0 && yaml.err.contains("--format json "), "{yaml:?}");
 }
 
 #[tokio::test]

@@ -78,6 +78,43 @@ async fn message_is_found_retried_and_canceled_by_its_id() {
 }
 
 #[tokio::test]
+async fn all_listings_of_a_queue_have_the_same_columns() {
+    let synod = with_all_states().await;
+    for (command, id) in [("list jobs", "ready"), ("failed jobs", "dead"), ("get jobs running", "running")] {
+        let table = synod.line(&format!("queue {command}")).await;
+        let rows = Vec::from_iter(table.lines().map(words));
+        assert_eq!(rows[0], words("ID STATE AGE DUE DELIVERIES WORKER ERROR MESSAGE"), "{table}");
+        assert!(rows.len() == 2 && rows[1][0] == id, "{table}");
+    }
+    let status = synod.line("queue status jobs").await;
+    let rows = Vec::from_iter(status.lines().map(words));
+    assert_eq!(rows, [words("READY DELAYED RECEIVED DEAD WAITING PAUSED"), words("1 2 1 1 0 no")]);
+}
+
+#[tokio::test]
+async fn redrive_takes_the_ids_of_dead_letters_and_leaves_other_messages_alone() {
+    let synod = with_all_states().await;
+    for id in ["17", "numbered"] {
+        synod.line(&format!("queue push jobs work --id {id} --priority 9")).await;
+        settle(&synod, "queue receive jobs", "queue nack jobs --never").await;
+    }
+    let others = synod.run(&words("queue redrive jobs running retrying ready missing --discard")).await;
+    assert!(others.code == 3 && others.err.contains("running, retrying, ready, missing"), "{others:?}");
+
+    let failed = synod.json(&words("queue failed jobs")).await;
+    // A dead letter without an ID is listed under such a name.
+    let by_number = format!("@dead-{}", failed[2]["id"].as_str().unwrap());
+    assert_eq!(synod.json(&["queue", "get", "jobs", &by_number]).await["message_id"], "numbered");
+    let discarded = synod.json(&["queue", "redrive", "jobs", "dead", &by_number, "--discard"]).await;
+    assert_eq!(discarded, json!({ "moved": 2 }));
+    assert_eq!(synod.json(&words("queue redrive jobs 17")).await, json!({ "moved": 1 }));
+    assert_eq!(
+        fields(&synod, "queue list jobs --all", "message_id").await,
+        json!([["running"], ["retrying"], ["delayed"], ["17"], ["ready"]])
+    );
+}
+
+#[tokio::test]
 async fn listing_shortens_errors_and_marks_a_message_that_expires_before_it_is_due() {
     let synod = Synod::start(1, 1).await;
     let error = format!("start{}end", "é".repeat(100));
@@ -99,7 +136,7 @@ async fn listing_shortens_errors_and_marks_a_message_that_expires_before_it_is_d
     assert!(ready.code == 0 && ready.err.contains("--all to list the others (2 retrying)"), "{ready:?}");
     assert_eq!(synod.json(&words("queue list jobs")).await, json!([]));
     let redrive = synod.run(&words("queue redrive jobs short")).await;
-    assert!(redrive.code == 2 && redrive.err.contains("synod queue retry"), "{redrive:?}");
+    assert!(redrive.code == 3 && redrive.err.contains("synod queue retry"), "{redrive:?}");
 }
 
 #[tokio::test]
@@ -137,7 +174,7 @@ async fn bug_export_and_import_keep_the_settings_and_the_ids_of_finished_jobs() 
     ] {
         synod.line(&format!("queue {command}")).await;
     }
-    // A script for an earlier release names none of the new options.
+    // This keeps the rate and the age.
     synod.line("queue configure old --max-deliveries 3").await;
     let file = synod.line("queue export old").await;
     for option in ["--all", "--full"] {
@@ -147,7 +184,7 @@ async fn bug_export_and_import_keep_the_settings_and_the_ids_of_finished_jobs() 
     assert_eq!(synod.run(&words("queue push new a --id done")).await.code, 0);
     let status = synod.run(&words("queue status new")).await;
     let row = words(status.out.lines().last().unwrap());
-    assert!(row == ["1", "0", "0", "0", "0"] && status.err.contains("is paused"), "{status:?}");
+    assert!(row == ["1", "0", "0", "0", "0", "yes"] && status.err.contains("is paused"), "{status:?}");
     let listed = synod.line("primitive get queue new").await;
     assert!(
         ["paused", "maxRate=100", "deadMaxAgeMs=3600000"].iter().all(|it| listed.contains(it)),
@@ -179,14 +216,12 @@ async fn command_of_a_worker_answers_later_or_never_and_ends_at_its_time_limit()
     run("--max-deliveries 1 --time-limit 100ms", "exec sleep 600").await;
     let expected = json!([["a", "terminated", 2, "w"], ["b", "rejected", 0, "w"]]);
     assert_eq!(fields(&synod, "queue failed jobs", "message_id cause excused worker").await, expected);
-    let table = synod.line("queue list jobs --state dead").await;
-    assert!(table.contains("exit code 65") && table.contains("time limit"), "{table}");
-    let failed = synod.line("queue failed jobs").await;
-    assert_eq!(
-        words(failed.lines().last().unwrap())[3..],
-        ["work"],
-        "the message must end the line: {failed}"
-    );
+    for command in ["queue failed jobs", "queue list jobs --state dead", "queue list jobs --dead"] {
+        let table = synod.line(command).await;
+        assert!(table.contains("exit code 65") && table.contains("time limit"), "{table}");
+        let last = words(table.lines().last().unwrap());
+        assert_eq!([last[0], last[1], last[last.len() - 1]], ["b", "dead", "work"], "{table}");
+    }
     let errors = fields(&synod, "queue failed jobs", "message_id last_error").await;
     assert_eq!(errors[1], json!(["b", "time limit of 100ms exceeded"]));
 }

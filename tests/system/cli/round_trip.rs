@@ -145,8 +145,8 @@ async fn add_job(
     push.await?;
     let delivery = queue.receive().visibility(HOUR).await?.remove(0);
     match number % 5 {
-        0 => delivery.reject_with(Some(HOUR), &random.text()).await,
-        1 => delivery.terminate_with(&random.text()).await,
+        0 => delivery.reject(Some(HOUR), &random.text()).await,
+        1 => delivery.terminate(&random.text()).await,
         2 => delivery.postpone(HOUR * 2).await,
         3 => delivery.acknowledge().await,
         _ => Ok(true),
@@ -246,7 +246,7 @@ async fn jobs(group: &Group, name: &str) -> Vec<String> {
     });
     let windows = all(synod_client::internal::duplicate_windows(&queue)).await.into_iter();
     let windows = windows.map(|it| format!("{:?}", (it.id, hours(Some(Duration::from_millis(it.left_ms))))));
-    lines.chain(windows).chain([format!("paused: {}", queue.summary().await.unwrap().paused)]).collect()
+    lines.chain(windows).chain([format!("paused: {}", queue.status().await.unwrap().paused)]).collect()
 }
 
 async fn check(synod: &Synod, group: &Group, (kind, options): (PrimitiveKind, &str), seed: u64) {

@@ -9,7 +9,7 @@ use synod_client::controller::{
 };
 
 use crate::exit::Failure;
-use crate::output::{Printer, Row};
+use crate::output::{Printer, Row, yes_or_no};
 
 /// A group.
 #[derive(Debug, Serialize)]
@@ -198,10 +198,6 @@ impl From<controller::Member> for Member {
         let controller::Member { id, node, endpoint, ready, lag, message, zone, .. } = member;
         Self { id, node, role, endpoint, ready, lag, message, zone }
     }
-}
-
-fn yes_or_no(yes: bool) -> String {
-    if yes { "yes" } else { "no" }.to_owned()
 }
 
 fn or_dash(text: &str) -> String {

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
-use synod_client::internal::trim_list;
 use synod_client::list::Change;
 use synod_client::{List, Version};
 
@@ -182,9 +181,7 @@ impl Verbs for Verb {
                     .await?;
             }
             Self::Remove { position, .. } => drop(list.remove(position).await?),
-            Self::Trim { start, end, .. } => {
-                removed::report_count(trim_list(&list, start..end).await?, "value")
-            }
+            Self::Trim { start, end, .. } => removed::report_count(list.trim(start..end).await?, "value"),
             Self::Len => Count::print(list.len().await?, printing)?,
             Self::Clear(_) => removed::print(list.clear().await?, "value", printing)?,
             Self::Move { name, route, .. } => {

@@ -60,7 +60,7 @@ impl From<DeliveryFailure> for Cause {
 /// Where a message is, since when, and why, for output.
 #[derive(Serialize)]
 pub(super) struct State {
-    pub(super) deliveries: u32,
+    deliveries: u32,
     excused: u32,
     state: String,
     #[serde(skip_serializing_if = "Option::is_none")]

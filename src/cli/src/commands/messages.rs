@@ -1,5 +1,6 @@
 //! What queues and consumers of streams share: receiving messages, and printing them before they are acknowledged.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -194,15 +195,15 @@ struct Moved {
 }
 
 /// Redrives failed messages one by one, and prints their number. Fails after that if some of them do not exist.
-pub(super) async fn redrive_each(
-    ids: &[u64],
+pub(super) async fn redrive_each<Id: Display>(
+    ids: &[Id],
     discard: bool,
-    redrive: impl AsyncFn(u64) -> Result<bool>,
+    redrive: impl AsyncFn(&Id) -> Result<bool>,
     printing: Printing,
 ) -> Result<(), Failure> {
     let (mut moved, mut missing) = (0, Vec::new());
     for id in ids {
-        match redrive(*id).await.map_err(Failure::from) {
+        match redrive(id).await.map_err(Failure::from) {
             Ok(true) => moved += 1,
             Ok(false) => missing.push(id.to_string()),
             Err(failure) => {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use synod_client::controller::{
     Options, PrimitiveAddress, {self},
 };
-use synod_client::{PrimitiveDetails, PrimitiveKind, PrimitiveUsage as Usage};
+use synod_client::{PrimitiveKind, PrimitiveUsage as Usage};
 use synod_types::DEFAULT_APPLICATION;
 
 use super::removed;
@@ -94,7 +94,7 @@ enum Order {
     Waiters,
 }
 
-/// The usage of a primitive, for output. A number is null if the type has none, or a node is too old to count.
+/// The usage of a primitive, for output. A number is null if the type has none.
 #[derive(Default, Serialize)]
 struct Numbers {
     bytes: Option<u64>,
@@ -313,18 +313,16 @@ async fn from_nodes(
 ) -> Result<Vec<controller::Primitive>, Failure> {
     let list = async |group: synod_client::Group| {
         let topology = group.topology();
-        let found = group.primitive_details(Some(application)).await?;
-        let found = found.into_iter().map(|PrimitiveDetails { description: found, usage, .. }| {
-            controller::Primitive {
-                usage,
-                namespace: topology.namespace.clone(),
-                group: topology.name.clone(),
-                application: found.application,
-                kind: found.kind.as_str().to_owned(),
-                name: found.name,
-                partitions: found.partitions.into_iter().map(|partition| partition.get()).collect(),
-                options: found.options.map(|options| Options { of_type: Some(options) }),
-            }
+        let found = group.primitives(Some(application)).await?;
+        let found = found.into_iter().map(|found| controller::Primitive {
+            usage: found.usage,
+            namespace: topology.namespace.clone(),
+            group: topology.name.clone(),
+            application: found.application,
+            kind: found.kind.as_str().to_owned(),
+            name: found.name,
+            partitions: found.partitions.into_iter().map(|partition| partition.get()).collect(),
+            options: found.options.map(|options| Options { of_type: Some(options) }),
         });
         Ok(found.collect())
     };

@@ -42,7 +42,7 @@ pub(super) fn print(removed: u64, noun: &str, printing: Printing) -> Result<(), 
 /// be read is left out.
 pub(super) async fn describe_primitive(group: &Group, kind: PrimitiveKind, name: &str) -> Option<String> {
     let what = format!("{kind} {name:?}");
-    let Ok(Ok(found)) = timeout(MEASURE_TIME, group.details_of(kind, name)).await else { return Some(what) };
+    let Ok(Ok(found)) = timeout(MEASURE_TIME, group.primitive(kind, name)).await else { return Some(what) };
     let Some(usage) = found?.usage else { return Some(what) };
     let items = usage.length.map(|length| format!("{} in ", counted(length, "item"))).unwrap_or_default();
     Some(format!("{what}, which had {items}{}", HumanBytes(usage.bytes)))

@@ -103,7 +103,7 @@ impl Verbs for Verb {
                 return acquisition.run(program).await;
             }
             Self::Status => {
-                let record = Status::from(semaphore.details().await?);
+                let record = Status::from(semaphore.status().await?);
                 printing.printer().table(&record, &record.rows())?;
             }
             Self::Check { fence } => {

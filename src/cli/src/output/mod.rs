@@ -8,7 +8,7 @@ mod text;
 
 pub(crate) use table::{Row, Rows};
 pub(crate) use text::{
-    Encoding, RecordValue, Versioned, duration, excerpt, millis, printable_lines, quoted, time,
+    Encoding, RecordValue, Versioned, duration, excerpt, millis, printable_lines, quoted, time, yes_or_no,
 };
 
 use std::io::{

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use indicatif::ProgressBar;
 use synod_client::ErrorCode;
-use synod_client::queue::Summary;
+use synod_client::queue::Status;
 use synod_proto::primitive::v1::options::OfType;
 
 use super::entry::{Columns, Entry};
@@ -43,7 +43,7 @@ pub(in crate::commands) struct Export {
     pub(in crate::commands) name: String,
     /// File to write, or - for standard output. A regular file changes only when the export is complete [default: -].
     file: Option<PathBuf>,
-    /// Format of the file [default: csv if its name ends with .csv or .tsv, otherwise jsonl].
+    /// Format of the file [default: csv if its name ends with .csv or .tsv, json for .json, otherwise jsonl].
     #[arg(long = "format", id = "file_format", value_name = "FORMAT")]
     format: Option<Format>,
     /// Delimiter of CSV, or "tab" [default: a tab for .tsv, otherwise a comma].
@@ -104,8 +104,10 @@ impl Export {
             copied.and(destination.finish().await)
         };
         Stop::new()?.or(export).await?;
-        let is_like_document = matches!(named(self.file.as_deref()), Some(Syntax::Json | Syntax::Yaml));
-        if is_like_document && self.format.is_none() && encoder.format == Format::Jsonl {
+        if named(self.file.as_deref()) == Some(Syntax::Yaml)
+            && self.format.is_none()
+            && encoder.format == Format::Jsonl
+        {
             progress::notice(
                 "warning: the file has one JSON object in each line: use --format json for one array, or --format jsonl to hide this warning",
             );
@@ -123,8 +125,13 @@ impl Export {
                 .hint("end the name with .jsonl or .csv, or pass --format to both export and import"));
         }
         let has_csv_options = self.delimiter.is_some() || self.verbatim;
-        let is_like_csv = has_csv_options || named(file) == Some(Syntax::Csv);
-        let format = self.format.unwrap_or(if is_like_csv { Format::Csv } else { Format::Jsonl });
+        let default = match named(file) {
+            _ if has_csv_options => Format::Csv,
+            Some(Syntax::Csv) => Format::Csv,
+            Some(Syntax::Json) => Format::Json,
+            _ => Format::Jsonl,
+        };
+        let format = self.format.unwrap_or(default);
         if format != Format::Csv && has_csv_options {
             return Err(Failure::usage("--verbatim and --delimiter are only for CSV"));
         }
@@ -176,7 +183,7 @@ async fn changes(collection: &Collection) -> synod_client::Result<Vec<u64>> {
     Ok(match collection {
         Collection::List(list) => vec![list.version().await?.get()],
         Collection::Queue(queue) => {
-            let Summary { running, dead, outcomes, .. } = queue.summary().await?;
+            let Status { running, dead, outcomes, .. } = queue.status().await?;
             vec![running, dead, outcomes.succeeded, outcomes.failed, outcomes.timed_out, outcomes.dead]
         }
         _ => Vec::new(),

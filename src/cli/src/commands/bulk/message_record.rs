@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use synod_client::DeliveryFailure;
 use synod_client::internal::DuplicateWindow;
-use synod_client::queue::{JobInfo, JobRecord, JobState};
+use synod_client::queue::{JobInfo, JobRecord, JobState, dead_letter_job_id};
 
 use super::entry::{after, until};
 use super::settings::Settings;
@@ -45,10 +45,12 @@ pub(super) struct MessageRecord {
 }
 
 impl MessageRecord {
-    pub(super) fn of_job(JobInfo { record, state, due_in, .. }: JobInfo) -> Self {
+    pub(super) fn of_job(JobInfo { record, state, due_in, dead_letter_id, .. }: JobInfo) -> Self {
         let time = |time: SystemTime| Timestamp::try_from(time).ok();
+        // The client lists a dead letter without an ID under its number, which means nothing in another queue.
+        let has_no_id = dead_letter_id.is_some_and(|number| record.id == dead_letter_job_id(number));
         Self {
-            message_id: record.id,
+            message_id: if has_no_id { String::new() } else { record.id },
             headers: record.headers,
             state: Some(state.to_string()),
             due_at: due_in.map(|left| after(Timestamp::now(), left)),

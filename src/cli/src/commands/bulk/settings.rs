@@ -37,7 +37,7 @@ impl Settings {
     pub(super) async fn read(collection: &Collection, call: Call<'_>) -> Result<Option<Self>, Failure> {
         let mut settings = Self::default();
         if let Some(mut options) = call.stored_options().await? {
-            // A stream of an earlier release can discard without saying so. Its copy would get today's default, and reject.
+            // A stream that was created below level 6 can discard without saying so. Its copy would get today's default, and reject.
             let mut with_default = options.of_type.clone();
             with_default.iter_mut().for_each(|options| options.protect_unread(None));
             if with_default != options.of_type
@@ -53,7 +53,7 @@ impl Settings {
             settings.options.retain(|_, options| *options != json!({}));
         }
         if let Collection::Queue(queue) = collection {
-            settings.paused = queue.summary().await?.paused;
+            settings.paused = queue.status().await?.paused;
         }
         Ok((settings.paused || !settings.options.is_empty()).then_some(settings))
     }
@@ -61,7 +61,7 @@ impl Settings {
     /// Converts the settings in an export of 0.1.3.
     pub(super) fn of_queue(mut fields: Map<String, Value>) -> Result<Self, String> {
         let paused = fields.remove("paused").unwrap_or(false.into());
-        // Some options need feature level 5, also if they are 0.
+        // The file has 0 for each option that is not set.
         fields.retain(|_, value| *value != 0);
         let all = if fields.is_empty() {
             json!({ "paused": paused })

@@ -8,9 +8,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde::Serialize;
-use synod_client::lock::{
-    Acquire, AcquireAll, Details, Guard, HolderDetails, Mode as LockMode, Status as LockStatus, WaiterDetails,
-};
+use synod_client::lock::{Acquire, AcquireAll, Guard, Mode as LockMode, Status as LockStatus};
 use synod_client::{ErrorCode, Fence};
 
 use super::command_runner::{Ended, Held, Program, Signals};
@@ -190,7 +188,7 @@ impl Verbs for Verb {
                 return acquisition.run(program.with_lease(options.lease)).await;
             }
             Self::Status => {
-                let record = Status::from(lock.details().await?);
+                let record = Status::from(lock.status().await?);
                 printer.table(&record, &record.rows())?;
             }
             Self::Check { fence } => return print_current(lock.is_current(Fence(fence)).await?, printing),
@@ -320,9 +318,9 @@ pub(super) const fn mode(mode: LockMode) -> &'static str {
     }
 }
 
-impl From<Details> for Status {
-    fn from(status: Details) -> Self {
-        let holders = status.holders.into_iter().map(|HolderDetails { holder, held, .. }| Request {
+impl From<LockStatus> for Status {
+    fn from(status: LockStatus) -> Self {
+        let holders = status.holders.into_iter().map(|holder| Request {
             place: "holds".to_owned(),
             fence: Some(holder.fence.get()),
             mode: mode(holder.mode),
@@ -331,22 +329,21 @@ impl From<Details> for Status {
             metadata: holder.metadata,
             lease_left_ms: holder.lease_left.map(output::millis),
             permits: Some(holder.permits).filter(|permits| *permits > 0),
-            held_ms: held.map(output::millis),
+            held_ms: holder.held.map(output::millis),
             waited_ms: None,
         });
-        let queue =
-            status.queue.into_iter().zip(1..).map(|(WaiterDetails { waiter, waited, .. }, place)| Request {
-                place: format!("waits {place}"),
-                fence: None,
-                mode: mode(waiter.mode),
-                session: waiter.session.get(),
-                request_id: waiter.request_id,
-                metadata: waiter.metadata,
-                lease_left_ms: None,
-                permits: None,
-                held_ms: None,
-                waited_ms: waited.map(output::millis),
-            });
+        let queue = status.queue.into_iter().zip(1..).map(|(waiter, place)| Request {
+            place: format!("waits {place}"),
+            fence: None,
+            mode: mode(waiter.mode),
+            session: waiter.session.get(),
+            request_id: waiter.request_id,
+            metadata: waiter.metadata,
+            lease_left_ms: None,
+            permits: None,
+            held_ms: None,
+            waited_ms: waiter.waited.map(output::millis),
+        });
         Self {
             holders: holders.collect(),
             queue: queue.collect(),

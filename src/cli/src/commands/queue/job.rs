@@ -12,7 +12,7 @@ use crate::output::Printing;
 #[derive(clap::Args)]
 #[group(skip)]
 pub(in crate::commands) struct Job {
-    /// ID of the message, from `push` or `list --all`.
+    /// ID of the message, from `push`, `list` or `failed`.
     id: String,
 }
 

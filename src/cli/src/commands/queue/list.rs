@@ -1,10 +1,8 @@
 //! `synod queue list` and `failed`.
 
-use std::io::{IsTerminal as _, stderr};
-
 use serde::Serialize;
 use synod_client::Queue;
-use synod_client::queue::{JobInfo, JobState, Summary};
+use synod_client::queue::{JobInfo, JobState, Status};
 
 use crate::commands::message_state::{Cause, State, all_jobs, parse_state};
 use crate::commands::records;
@@ -16,7 +14,7 @@ use crate::progress::notice;
 
 /// List the messages without removing them.
 ///
-/// By default, the list has the messages that are ready. With --state or --all, the table has their IDs, ages, workers and errors.
+/// By default, the list has the messages that are ready. The table has their IDs, ages, workers and errors.
 #[derive(clap::Args)]
 #[group(skip)]
 pub(in crate::commands) struct Arguments {
@@ -39,24 +37,22 @@ impl Arguments {
         let Self { dead, state, all, limit } = self;
         let selected = state.unwrap_or(if dead { JobState::Dead } else { JobState::Ready });
         let jobs = records::limited(if all { all_jobs(queue) } else { queue.jobs(selected) }, limit);
-        if all || state.is_some() {
-            records::list(printing, jobs, Message::from).await
-        } else {
-            records::list(printing, jobs, |job| Brief(Message::from(job))).await?;
-            if !dead
-                && printing.is_text()
-                && let Some(note) = queue.summary().await.ok().and_then(|summary| note_on_others(&summary))
-            {
-                notice(&note);
-            }
-            Ok(())
+        records::list(printing, jobs, Message::from).await?;
+        let has_selection = dead || all || state.is_some();
+        if !has_selection
+            && printing.is_text()
+            && let Ok(status) = queue.status().await
+            && let Some(note) = note_on_others(&status)
+        {
+            notice(&note);
         }
+        Ok(())
     }
 }
 
 /// Explains an empty list of a queue that has messages.
-fn note_on_others(summary: &Summary) -> Option<String> {
-    let &Summary { ready, delayed, running, retrying, dead, .. } = summary;
+fn note_on_others(status: &Status) -> Option<String> {
+    let &Status { ready, delayed, running, retrying, dead, .. } = status;
     let states = [(delayed, "delayed"), (running, "running"), (retrying, "retrying"), (dead, "dead")];
     let others = Vec::from_iter(
         states.iter().filter(|(count, _)| *count > 0).map(|(count, state)| format!("{count} {state}")),
@@ -68,6 +64,9 @@ fn note_on_others(summary: &Summary) -> Option<String> {
 /// A message, for output.
 #[derive(Serialize)]
 pub(super) struct Message {
+    /// The number of a dead letter. A string like a receipt, because many programs round large numbers in JSON.
+    #[serde(rename = "id", skip_serializing_if = "Option::is_none")]
+    dead_letter_number: Option<String>,
     #[serde(flatten)]
     value: RecordValue,
     priority: u8,
@@ -90,6 +89,7 @@ pub(super) struct Message {
 impl From<JobInfo> for Message {
     fn from(job: JobInfo) -> Self {
         Self {
+            dead_letter_number: job.dead_letter_id.map(|number| number.to_string()),
             value: Encoding::default().shown(&job.value),
             priority: job.priority,
             state: State::from(&job),
@@ -113,48 +113,6 @@ impl Row for Message {
     }
 }
 
-/// A message with fewer columns.
-#[derive(Serialize)]
-#[serde(transparent)]
-struct Brief(Message);
-
-impl Row for Brief {
-    const HEADERS: &'static [&'static str] = &["PRIORITY", "DELIVERIES", "MESSAGE"];
-
-    fn cells(&self) -> Vec<String> {
-        vec![self.0.priority.to_string(), self.0.state.deliveries.to_string(), self.0.text.clone()]
-    }
-}
-
-/// A dead letter, for output. The table gets no further columns: scripts take the rest of a line as the message.
-#[derive(Serialize)]
-struct Dead {
-    /// A string like a receipt, because many programs round large numbers in JSON.
-    id: String,
-    #[serde(flatten)]
-    message: Brief,
-}
-
-impl From<JobInfo> for Dead {
-    fn from(job: JobInfo) -> Self {
-        Self { id: job.dead_letter_id.unwrap_or_default().to_string(), message: Brief(job.into()) }
-    }
-}
-
-impl Row for Dead {
-    const HEADERS: &'static [&'static str] = &["ID", "PRIORITY", "DELIVERIES", "MESSAGE"];
-
-    fn cells(&self) -> Vec<String> {
-        [vec![self.id.clone()], self.message.cells()].concat()
-    }
-}
-
 pub(super) async fn failed(queue: &Queue, limit: Option<usize>, printing: Printing) -> Result<(), Failure> {
-    records::list(printing, records::limited(queue.jobs(JobState::Dead), limit), Dead::from).await?;
-    if stderr().is_terminal() && queue.counts().await.is_ok_and(|counts| counts.dead > 0) {
-        notice(
-            "note: `synod queue list NAME --state dead` shows the errors, and the IDs for get, retry and cancel",
-        );
-    }
-    Ok(())
+    records::list(printing, records::limited(queue.jobs(JobState::Dead), limit), Message::from).await
 }

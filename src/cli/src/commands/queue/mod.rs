@@ -3,6 +3,7 @@
 mod job;
 mod list;
 mod push;
+mod redrive;
 mod status;
 
 use std::time::Duration;
@@ -118,7 +119,7 @@ pub(super) enum Verb {
     Cancel(Job),
     /// Make a delayed, retrying or dead message ready now; exit code 3 if it is not in the queue, 4 if it is running.
     Retry(Job),
-    /// List the dead letters with their IDs for redrive. `list --state dead` and -o json also have their errors, and the IDs for get, retry and cancel.
+    /// List the dead letters with their errors, as `list --state dead` does.
     Failed {
         /// Maximum number of messages.
         #[arg(long, value_name = "NUMBER")]
@@ -137,10 +138,10 @@ pub(super) enum Verb {
         #[arg(long, hide = true)]
         full: bool,
     },
-    /// Print the number of messages that are ready, delayed, received and dead.
+    /// Print the number of messages that are ready, delayed, received and dead, and whether the queue is paused.
     ///
-    /// JSON and YAML also have whether the queue is paused, how its deliveries have ended, the numbers of retrying messages and of
-    /// suspects, and the age of the oldest ready message.
+    /// JSON and YAML also have how its deliveries have ended, the numbers of retrying messages and of suspects, and the age of
+    /// the oldest ready message.
     Status,
     /// Stop all deliveries until resume. The queue still accepts pushes, and running jobs continue.
     Pause,
@@ -149,8 +150,7 @@ pub(super) enum Verb {
     /// Return dead letters to the queue; exit code 3 if an ID does not exist.
     Redrive {
         /// IDs that `failed` has printed [default: all dead letters].
-        #[arg(value_parser = dead_letter_id)]
-        ids: Vec<u64>,
+        ids: Vec<String>,
         /// Remove the dead letters instead.
         #[arg(long)]
         discard: bool,
@@ -193,7 +193,7 @@ pub(super) struct Settings {
     dead_max_age: Option<Duration>,
 }
 
-impl From<Settings> for synod_client::queue::Settings {
+impl From<Settings> for Options {
     fn from(settings: Settings) -> Self {
         let Settings {
             limits: Limits { max_len, default_ttl },
@@ -202,10 +202,7 @@ impl From<Settings> for synod_client::queue::Settings {
             rate_period,
             dead_max_age,
         } = settings;
-        let plain = Self::from(Options { max_len, default_ttl, max_deliveries });
-        let limited = max_rate.into_iter().fold(plain, Self::max_rate);
-        let paced = rate_period.into_iter().fold(limited, Self::rate_period);
-        dead_max_age.into_iter().fold(paced, Self::dead_max_age)
+        Self { max_len, default_ttl, max_deliveries, max_rate, rate_period, dead_max_age }
     }
 }
 
@@ -295,7 +292,7 @@ impl Verb {
             Self::Status => status::status(&queue, printing).await?,
             Self::Pause => status::set_paused(&queue, true, printing).await?,
             Self::Resume => status::set_paused(&queue, false, printing).await?,
-            Self::Redrive { ids, discard } => redrive(&queue, &ids, discard, printing).await?,
+            Self::Redrive { ids, discard } => redrive::run(&queue, &ids, discard, printing).await?,
             Self::Clear => removed::print(queue.clear().await?, "message", printing)?,
             Self::Version(_) => versions::print(queue.version().await?, printing)?,
             Self::Move { name, route } => {
@@ -304,7 +301,7 @@ impl Verb {
             }
             Self::Configure(options) => {
                 options
-                    .apply(call, async |call, settings| call.queue().configure_with(settings.into()).await)
+                    .apply(call, async |call, settings| call.queue().configure(settings.into()).await)
                     .await?;
             }
             Self::Watch(from) => from.watch(queue.events(), printing, report).await?,
@@ -342,28 +339,9 @@ async fn pop(
 async fn nack(delivery: &Delivery, rejection: Rejection) -> Result<(), Failure> {
     receipts::check(match rejection {
         Rejection { later: true, delay, .. } => delivery.postpone(delay.unwrap_or_default()).await?,
-        Rejection { never: true, error, .. } => delivery.terminate_with(&error).await?,
-        Rejection { delay, error, .. } => delivery.reject_with(delay, &error).await?,
+        Rejection { never: true, error, .. } => delivery.terminate(&error).await?,
+        Rejection { delay, error, .. } => delivery.reject(delay, &error).await?,
     })
-}
-
-fn dead_letter_id(text: &str) -> Result<u64, &'static str> {
-    text.parse()
-        .map_err(|_| "use a number from `synod queue failed`, or `synod queue retry` for a message ID")
-}
-
-async fn redrive(queue: &Queue, ids: &[u64], discard: bool, printing: Printing) -> Result<(), Failure> {
-    match (ids, discard) {
-        ([], false) => messages::print_redriven(queue.redrive().await?, discard, printing),
-        ([], true) => messages::print_redriven(queue.discard_dead_letters().await?, discard, printing),
-        (_, false) => {
-            messages::redrive_each(ids, discard, async |id| queue.redrive_one(id).await, printing).await
-        }
-        (_, true) => {
-            messages::redrive_each(ids, discard, async |id| queue.discard_dead_letter(id).await, printing)
-                .await
-        }
-    }
 }
 
 #[derive(Serialize)]

@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, stderr};
 
 use serde::Serialize;
 use synod_client::Queue;
-use synod_client::queue::Summary;
+use synod_client::queue;
 
 use crate::commands::outcomes::Outcomes;
 use crate::exit::Failure;
@@ -32,36 +32,37 @@ struct Status {
 }
 
 impl Row for Status {
-    const HEADERS: &'static [&'static str] = &["READY", "DELAYED", "RECEIVED", "DEAD", "WAITING"];
+    const HEADERS: &'static [&'static str] = &["READY", "DELAYED", "RECEIVED", "DEAD", "WAITING", "PAUSED"];
 
     fn cells(&self) -> Vec<String> {
-        [self.ready, self.delayed, self.received, self.dead, self.waiting]
-            .map(|count| count.to_string())
-            .into()
+        let counts = [self.ready, self.delayed, self.received, self.dead, self.waiting];
+        let mut cells = Vec::from(counts.map(|count| count.to_string()));
+        cells.push(output::yes_or_no(self.paused));
+        cells
+    }
+}
+
+impl From<queue::Status> for Status {
+    fn from(status: queue::Status) -> Self {
+        Self {
+            ready: status.ready,
+            delayed: status.delayed + status.retrying,
+            received: status.running,
+            dead: status.dead,
+            waiting: status.waiting,
+            retrying: status.retrying,
+            oldest_ready_age_ms: status.oldest_ready_age.map(output::millis),
+            suspects: status.suspects,
+            outcomes: status.outcomes.into(),
+            paused: status.paused,
+        }
     }
 }
 
 pub(super) async fn status(queue: &Queue, printing: Printing) -> Result<(), Failure> {
-    let summary = queue.summary().await?;
-    let Summary { ready, running: received, retrying, dead, waiting, suspects, paused, .. } = summary;
-    let (delayed, oldest_ready_age_ms) =
-        (summary.delayed + retrying, summary.oldest_ready_age.map(output::millis));
-    let outcomes = summary.outcomes.into();
-    let status = Status {
-        ready,
-        delayed,
-        received,
-        dead,
-        waiting,
-        retrying,
-        oldest_ready_age_ms,
-        suspects,
-        outcomes,
-        paused,
-    };
-    // Scripts read the table, so it always has the same columns.
+    let status = Status::from(queue.status().await?);
     printing.printer().table(&status, std::slice::from_ref(&status))?;
-    if paused {
+    if status.paused {
         explain_pause(queue);
     }
     if status.outcomes.has_failures() && stderr().is_terminal() {
@@ -92,7 +93,8 @@ pub(super) async fn set_paused(queue: &Queue, paused: bool, printing: Printing) 
 
 /// Such a queue looks like one with a misspelled name.
 async fn is_unused(queue: &Queue) -> Result<bool, Failure> {
-    let Summary { ready, delayed, running, retrying, dead, waiting, paused, .. } = queue.summary().await?;
+    let queue::Status { ready, delayed, running, retrying, dead, waiting, paused, .. } =
+        queue.status().await?;
     Ok(!paused
         && ready + delayed + running + retrying + dead + waiting == 0
         && queue.stored_options().await?.is_none())
@@ -100,7 +102,7 @@ async fn is_unused(queue: &Queue) -> Result<bool, Failure> {
 
 /// Explains why a command gets no message.
 pub(super) async fn note_pause(queue: &Queue) {
-    if queue.summary().await.is_ok_and(|summary| summary.paused) {
+    if queue.status().await.is_ok_and(|status| status.paused) {
         explain_pause(queue);
     }
 }

@@ -129,7 +129,7 @@ struct Listed {
     next_sequence: u64,
     pending: u64,
     waiting: u64,
-    /// Not set if the replica is too old to count it, or the consumer was just deleted.
+    /// Not set if the consumer was just deleted.
     backlog: Option<u64>,
     outcomes: Outcomes,
 }
@@ -138,7 +138,7 @@ impl Listed {
     async fn new(stream: &Stream, info: ConsumerInfo) -> synod_client::Result<Self> {
         let ConsumerInfo { name, options, next_sequence, pending, waiting, outcomes, .. } = info;
         let backlog = match stream.existing_consumer(name.as_str()).backlog().await {
-            Err(error) if matches!(error.code(), ErrorCode::NotSupported | ErrorCode::NotFound) => None,
+            Err(error) if error.code() == ErrorCode::NotFound => None,
             backlog => Some(backlog?),
         };
         Ok(Self {
@@ -287,7 +287,7 @@ impl Verb {
                     sequences =
                         consumer.failed().map_ok(|failed| failed.message.sequence).try_collect().await?;
                 }
-                let redrive = async |sequence| {
+                let redrive = async |&sequence: &u64| {
                     if discard {
                         consumer.discard_failed(sequence).await
                     } else {

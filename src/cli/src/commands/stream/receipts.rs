@@ -58,8 +58,8 @@ pub(in crate::commands) fn receipt_of(delivery: &Delivery) -> String {
 async fn nack(delivery: &Delivery, rejection: Rejection) -> Result<(), Failure> {
     receipts::check(match rejection {
         Rejection { later: true, delay, .. } => delivery.postpone(delay.unwrap_or_default()).await?,
-        Rejection { never: true, error, .. } => delivery.terminate_with(&error).await?,
-        Rejection { delay, error, .. } => delivery.reject_with(delay, &error).await?,
+        Rejection { never: true, error, .. } => delivery.terminate(&error).await?,
+        Rejection { delay, error, .. } => delivery.reject(delay, &error).await?,
     })
 }
 
@@ -84,7 +84,7 @@ impl Verb {
         match self {
             Self::Ack(_) => receipts::check(delivery.acknowledge().await?),
             Self::Nack { rejection, .. } => nack(&delivery, rejection).await,
-            Self::Terminate(_) => receipts::check(delivery.terminate().await?),
+            Self::Terminate(_) => receipts::check(delivery.terminate("").await?),
             Self::Extend(_) => {
                 delivery.extend().await?;
                 let receipt = receipt_of(&delivery);
