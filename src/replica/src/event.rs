@@ -200,9 +200,6 @@ pub enum Input {
         /// Whether the log shares its syncs with other logs of the node.
         is_shared: bool,
     },
-    /// A client can name primitives by the IDs of release `cd5f0c6`. Must precede its requests. These IDs can collide, so admit
-    /// only a client that is not authenticated and can access everything.
-    LegacyClient(ClientId),
     /// Whether a backup needs [`Effect::Applied`] from now on.
     RecordEntries(bool),
     /// As `Admin`, for a request that is a proposal for the log.

@@ -15,9 +15,6 @@
 //!
 //! # The contract of a driver
 //!
-//! The server and the simulator drive the `Replica` of the module `internal`, which can change in any release. [`Replica`],
-//! [`Input`] and [`Effect`] adapt it for drivers that were written against a release.
-//!
 //! Only `handle`, `flush_writes` and `flush` change a replica. In each step, a driver does the following:
 //!
 //! 1. It reports its measurements to `handle`: `WallClock`, `FreeBytes`, `NodeSpace` and `Neighbors`. Each is optional, and holds until the next
@@ -61,7 +58,6 @@ mod buffers;
 mod event;
 mod fitness;
 mod leader;
-mod legacy;
 pub mod machine;
 mod neighbors;
 mod reads;

@@ -15,7 +15,7 @@ pub(crate) struct Majority {
     pub(super) commits_nothing: bool,
 }
 
-/// The fitness of the sender of a message. A replica of an earlier release counts as fit.
+/// The fitness of the sender of a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FitnessReport {
     pub(crate) unfit: Option<Unfit>,

@@ -14,8 +14,7 @@ use synod_proto::primitive::v1::{Command, undo};
 use synod_proto::types::v1 as wire;
 use synod_storage::state::Fault;
 use synod_types::{
-    Error, ErrorCode, Feature, FeatureLevel, Index, LogTime, PrimitiveId, PrimitiveKind, Reason, Sequence,
-    SessionId,
+    Error, ErrorCode, Feature, FeatureLevel, Index, LogTime, PrimitiveId, Reason, Sequence, SessionId,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -61,11 +60,6 @@ const fn fills_volume(operation: &Operation) -> bool {
     matches!(operation, Operation::StreamPublish(_) | Operation::QueuePush(_) | Operation::ObjectsAppend(_))
 }
 
-/// Whether the primitive of a command might have a type of release `cd5f0c6`.
-fn might_have_legacy_id(command: &Command) -> bool {
-    command.operation.as_ref().and_then(Operation::kind).is_none_or(|kind| kind <= PrimitiveKind::Election)
-}
-
 /// Whether a command was not executed, and must be sent again after another one has ended.
 fn must_wait(error: &Error) -> bool {
     error.reason() == Some(Reason::WriteInProgress)
@@ -80,7 +74,7 @@ impl Machine {
                 !before.level.has(Feature::TokensByClock)
                     || !is_small_correction(before.wall_offset_ms, offset_ms)
             });
-            primitives::internal::leader_changed(&mut *self.store, &before, time, might_skip)?;
+            primitives::leader_changed(&mut *self.store, &before, time, might_skip)?;
         }
         let DecodedBatch { batch, commands } = decoded;
         let applied = &mut self.context.applied;
@@ -94,7 +88,7 @@ impl Machine {
         self.context.meter.set_volume_full(batch.volume_full);
         self.context.meter.set_neighbor_bytes(batch.neighbor_bytes);
         if batch.volume_full && self.query_environment().level.has(Feature::ChunksOnFullVolume) {
-            primitives::internal::free_unused_chunks(&mut *self.store)?;
+            primitives::free_unused_chunks(&mut *self.store)?;
         }
         if batch.leader_change || batch.wall_offset_ms.is_some() {
             self.follow_clock(time)?;
@@ -206,8 +200,7 @@ impl Machine {
             }
             (Some(Body::SetLimits(limits)), _) => Ok(self.set_limits(&limits)?),
             (Some(Body::DiscardLost(lost)), _) => {
-                let pieces: Vec<_> =
-                    lost.pieces.iter().filter_map(primitives::internal::piece_from_wire).collect();
+                let pieces: Vec<_> = lost.pieces.iter().filter_map(primitives::piece_from_wire).collect();
                 Ok(self.discard_lost(&pieces)?)
             }
             (Some(Body::BeginEpoch(begin)), _) => Ok(self.begin_epoch(begin)?),
@@ -221,8 +214,8 @@ impl Machine {
 
     fn set_limits(&mut self, limits: &wire::Limits) -> Result<(), Fault> {
         self.context.configuration.limits = limits.into();
-        primitives::internal::set_message_limit(&mut *self.store, limits.message_bytes)?;
-        primitives::internal::set_application_limit(&mut *self.store, limits.application_bytes)?;
+        primitives::set_message_limit(&mut *self.store, limits.message_bytes)?;
+        primitives::set_application_limit(&mut *self.store, limits.application_bytes)?;
         self.context.meter.set_application_limit(limits.application_bytes);
         self.context.configuration.save(&mut *self.store)
     }
@@ -395,7 +388,7 @@ impl Machine {
         command: Logged<'_>,
     ) -> Result<Result<Bytes, Error>, Fault> {
         let Some((command, bytes, restriction)) = command else {
-            return Ok(Err(primitives::internal::volume_full()));
+            return Ok(Err(primitives::volume_full()));
         };
         let limit = self.context.configuration.limits.request_bytes;
         if bytes as u64 > limit {
@@ -410,7 +403,7 @@ impl Machine {
         }
         let is_by_type = self.is_volume_full && !self.query_environment().level.has(Feature::VolumeGuard);
         if is_by_type && command.operation.as_ref().is_some_and(fills_volume) {
-            return Ok(Err(primitives::internal::volume_full()));
+            return Ok(Err(primitives::volume_full()));
         }
         let RequestId { session, sequence, acknowledged, user, .. } = *request_id;
         let environment = primitives::Environment {
@@ -426,20 +419,14 @@ impl Machine {
         let is_undone = matches!(undo, Some(undo::Step::Commit(_)));
         let is_configured =
             is_undone || matches!(command.operation, Some(Operation::Create(_) | Operation::Delete(_)));
-        let can_create = is_configured || (command.first_use.is_some() && might_have_legacy_id(command));
-        let records = self.store.len();
         let observer = StepObserver::before(&*self.store, &environment, command)?;
-        let result =
-            primitives::internal::apply_in_place(&mut *self.store, environment, command, &mut self.changes)?;
+        let result = primitives::apply_in_place(&mut *self.store, environment, command, &mut self.changes)?;
         self.wait = self.settle()?;
         if let Some(observer) = observer {
             self.steps.extend(observer.after(&*self.store)?);
         }
         if result.is_ok() {
             self.context.applied.index = self.context.applied.index.max(Index(least_index));
-        }
-        if is_undone || (can_create && self.store.len() > records) {
-            self.legacy_ids.add(&*self.store, primitive, self.context.applied.position)?;
         }
         if is_configured {
             if primitives::cache_excess(&*self.store, primitive)?.is_some() {

@@ -64,7 +64,6 @@ use synod_types::{
 use self::results::Results;
 use self::sessions::OpenSessions;
 use crate::Features;
-use crate::legacy::LegacyIds;
 
 /// The result of one proposal in a batch.
 #[derive(Clone, Debug, PartialEq)]
@@ -134,7 +133,6 @@ pub struct Machine {
     next_deadline: Option<LogTime>,
     /// The primitives with an eviction policy. Cached because every read needs them.
     caches: BTreeSet<PrimitiveId>,
-    legacy_ids: LegacyIds,
     changes: Vec<Change>,
     /// The payloads of these changes, by their position in the list.
     event_references: BTreeMap<usize, References>,
@@ -186,8 +184,6 @@ impl Machine {
         let results = Results::load(&*store)?;
         let next_deadline = synod_primitives::next_deadline(&*store)?;
         let caches = synod_primitives::caches(&*store)?;
-        let legacy_ids =
-            if needs_migration { LegacyIds::default() } else { LegacyIds::load(&*store, position)? };
         Ok(Self {
             store,
             context,
@@ -198,7 +194,6 @@ impl Machine {
             results,
             next_deadline,
             caches,
-            legacy_ids,
             changes: Vec::new(),
             event_references: BTreeMap::new(),
             wait: None,
@@ -290,11 +285,6 @@ impl Machine {
     /// The primitives with an eviction policy.
     pub const fn caches(&self) -> &BTreeSet<PrimitiveId> {
         &self.caches
-    }
-
-    /// The primitives by their IDs in release `cd5f0c6`.
-    pub(crate) const fn legacy_ids(&self) -> &LegacyIds {
-        &self.legacy_ids
     }
 
     /// The outcome of a request that was executed and is not acknowledged yet.

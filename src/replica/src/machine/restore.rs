@@ -85,18 +85,13 @@ impl Machine {
         loop {
             self.context.applied.index = self.context.applied.index.next();
             let environment = self.context.environment(self.context.applied.index, SessionId::default());
-            if !primitives::internal::end_transaction(&mut *self.store, environment, committed)? {
+            if !primitives::end_transaction(&mut *self.store, environment, committed)? {
                 break;
             }
         }
         let old = std::mem::replace(&mut self.context.configuration.placement, new.clone());
         let environment = self.context.environment(self.context.applied.index, SessionId::default());
-        Ok(primitives::internal::keep_share(
-            &mut *self.store,
-            environment,
-            old.partition,
-            old.slots.partitions(),
-        )?)
+        Ok(primitives::keep_share(&mut *self.store, environment, old.partition, old.slots.partitions())?)
     }
 
     fn check_placement(&self, new: &Configuration) -> Result<(), Error> {

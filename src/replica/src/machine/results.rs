@@ -23,7 +23,7 @@ pub(super) struct Results {
     referenced: BTreeMap<(SessionId, Sequence), u64>,
     pub(super) referenced_bytes: u64,
     /// The results with payloads that were deleted.
-    pub(super) released: Vec<(SessionId, Sequence)>,
+    pub(super) unreferenced: Vec<(SessionId, Sequence)>,
 }
 
 /// Where to store the result of an admitted request.
@@ -181,7 +181,7 @@ impl Results {
         store.delete_pairs(Table::Results, range, &mut |key, value| {
             let referenced = request_of(key).and_then(|request| self.referenced.remove_entry(&request));
             let referenced_bytes = referenced.map_or(0, |(_, bytes)| bytes);
-            self.released.extend(referenced.map(|(request, _)| request));
+            self.unreferenced.extend(referenced.map(|(request, _)| request));
             self.referenced_bytes -= referenced_bytes;
             *bytes = bytes.saturating_sub(pair_bytes(Table::Results, key, value) + referenced_bytes);
         })?;

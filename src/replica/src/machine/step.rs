@@ -65,7 +65,6 @@ impl Machine {
     /// The state has not changed then.
     pub(crate) fn step(&mut self, entry: &Entry) -> Result<Result<Step, Fault>, Error> {
         let mut effects = Effects::default();
-        self.legacy_ids.begin_entry();
         if self.needs_migration {
             self.migrate(&entry.data)?;
         } else if !entry.data.is_empty() && entry.data != migration::ENTRY {
@@ -95,7 +94,7 @@ impl Machine {
         let might_read = has_timers
             || commands
                 .iter()
-                .any(|it| it.as_ref().is_none_or(|it| primitives::internal::might_read_files(&it.command)));
+                .any(|it| it.as_ref().is_none_or(|it| primitives::might_read_files(&it.command)));
         if !might_read || !self.store.files()?.has_files() {
             return None;
         }
@@ -123,10 +122,10 @@ impl Machine {
         }
         let (store, environment) = (&*self.store, self.query_environment());
         let stored = lost.values().map(|(id, _)| id).filter(|id| self.has_piece(id));
-        let needed = primitives::internal::might_need(store, environment, command, stored);
+        let needed = primitives::might_need(store, environment, command, stored);
         let loss = needed.and_then(|needed| lost.iter().find(|(_, (id, _))| id == needed));
         match loss.map_or_else(
-            || primitives::internal::read_ahead(store, environment, command),
+            || primitives::read_ahead(store, environment, command),
             |(fault, _)| Err(Fault(fault.clone())),
         ) {
             Err(fault) if !self.has_result_of(proposal)? => Err(fault),
@@ -157,7 +156,7 @@ impl Machine {
         let applied = &mut self.context.applied;
         applied.index = applied.index.next();
         let environment = self.context.environment(self.context.applied.index, SessionId::default());
-        primitives::internal::discard_lost(&mut *self.store, environment, pieces, &mut self.changes)?;
+        primitives::discard_lost(&mut *self.store, environment, pieces, &mut self.changes)?;
         self.record_changes()?;
         // Outside of an entry, the state must be complete by itself.
         self.next_deadline = primitives::next_deadline(&*self.store)?;
@@ -193,11 +192,11 @@ impl Machine {
             self.context.applied.position = position;
             self.history.push(position, self.context.applied.time, change, self.event_references.remove(&at));
         }
-        for (session, sequence) in self.results.released.drain(..) {
+        for (session, sequence) in self.results.unreferenced.drain(..) {
             self.history.set_result(session, sequence, None);
         }
         self.history.trim(&self.context.configuration.limits, self.context.applied.time, self.neighbors);
-        self.history.sweep(|primitive| primitives::internal::might_exist(&*self.store, primitive));
+        self.history.sweep(|primitive| primitives::might_exist(&*self.store, primitive));
         Ok(())
     }
 

@@ -220,27 +220,8 @@ impl Watches {
     }
 
     /// The watches of a client.
-    pub(crate) fn of_client(&self, client: ClientId) -> Vec<WatchId> {
+    fn of_client(&self, client: ClientId) -> Vec<WatchId> {
         self.watches.range((client, Tag::MIN)..=(client, Tag::MAX)).map(|(watch, _)| *watch).collect()
-    }
-
-    /// Makes the watches that some clients have on one primitive select the changes of another one.
-    pub(crate) fn redirect(
-        &mut self,
-        from: PrimitiveId,
-        to: PrimitiveId,
-        applies_to: impl Fn(ClientId) -> bool,
-    ) {
-        let Some(mut by_key) = self.index.remove(&from) else { return };
-        for id in by_key.watching(b"").into_iter().filter(|(client, _)| applies_to(*client)) {
-            let Some(Watch { filter, .. }) = self.watches.get_mut(&id) else { continue };
-            by_key.remove(&filter.keys, id);
-            filter.primitive = to;
-            self.index.entry(to).or_default().insert(&filter.keys, id);
-        }
-        if !by_key.is_empty() {
-            self.index.insert(from, by_key);
-        }
     }
 
     /// Ends all watches of a client.

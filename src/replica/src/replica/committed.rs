@@ -105,10 +105,6 @@ impl Replica {
         self.repairs.blocked = None;
         self.checks.applied(metadata.index, self.machine.state_hash());
         self.last_timestamp = (self.machine.applied().time, self.clock.now());
-        let (ended, error) = self.legacy.end_watches(&mut self.watches);
-        for (client, tag) in ended {
-            self.reply_error(client, tag, &error);
-        }
         self.watches.rebase();
         self.snapshots.restored(metadata, received.bytes, &mut self.effects);
         self.effects.push(Effect::Members(self.machine.members().iter().cloned().collect()));
@@ -131,7 +127,6 @@ impl Replica {
                     Err(fault) => return Ok(Err(fault)),
                 };
                 self.record(entry, &entry.data, std::mem::take(&mut effects.steps));
-                self.legacy.redirect_watches(&self.machine, &mut self.watches);
                 if entry.data == crate::machine::migration::ENTRY {
                     self.watches.rebase();
                     self.snapshots.request();
@@ -148,10 +143,6 @@ impl Replica {
                 let is_connected = |client| self.replies.is_connected(client);
                 let waiters = self.proposals.applied(entry.index, entry.term, self.now, is_connected);
                 for (position, (waiter, outcome)) in waiters.into_iter().zip(effects.outcomes).enumerate() {
-                    let outcome = match waiter {
-                        Waiter::Legacy(.., write) => write.translate_outcome(&self.machine, outcome)?,
-                        _ => outcome,
-                    };
                     self.answer_or_wait(waiter, outcome, waits.remove(&position))?;
                 }
                 for Completed { index, result, .. } in completed {
@@ -178,18 +169,13 @@ impl Replica {
             Some(Wait::Payloads(references)) => {
                 let is_in_files = references.pieces().any(|piece| piece.value().is_none());
                 let unread = Unread { waiter, outcome, references, since: self.now };
-                if !is_in_files || self.answers.reads_inline {
+                if !is_in_files {
                     return self.answer_with_payloads(unread);
                 }
                 self.answers.queued.push_back(unread);
             }
         }
         Ok(())
-    }
-
-    /// Lets each flush read the payloads of its replies, for a driver that does not know [`Effect::LoadPayloads`].
-    pub(crate) const fn read_payloads_inline(&mut self) {
-        self.answers.reads_inline = true;
     }
 
     /// Answers the writes whose payloads the driver has loaded.
@@ -231,7 +217,7 @@ impl Replica {
                     leading.eviction.done(cache, result, self.now);
                 }
             }
-            (Waiter::Client(client, tag) | Waiter::Legacy(client, tag, _), Err(error)) if is_final => {
+            (Waiter::Client(client, tag), Err(error)) if is_final => {
                 let error = WireError { is_final, ..error.into() };
                 self.reply(client, tag, reply::Body::Error(error));
             }
@@ -239,15 +225,11 @@ impl Replica {
             (Waiter::Admin(request), Ok(_)) => {
                 self.effects.push(Effect::AdminReply(request, Ok(index.get())));
             }
-            (Waiter::Client(client, tag) | Waiter::Legacy(client, tag, _), Ok(result))
-                if !self.replies.fits(result.len()) =>
-            {
+            (Waiter::Client(client, tag), Ok(result)) if !self.replies.fits(result.len()) => {
                 let message = "the write was executed, but there is no memory for its result: too many replies are unread";
                 self.reply_error(client, tag, &Error::ambiguous(ErrorCode::Unavailable, message));
             }
-            (Waiter::Client(client, tag) | Waiter::Legacy(client, tag, _), Ok(result)) => {
-                self.reply(client, tag, reply::Body::Result(result))
-            }
+            (Waiter::Client(client, tag), Ok(result)) => self.reply(client, tag, reply::Body::Result(result)),
             (Waiter::Opener(client, tag), Ok(_)) => {
                 self.reply(client, tag, reply::Body::Opened(Opened { session_id: index.get() }));
             }

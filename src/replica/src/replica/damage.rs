@@ -128,7 +128,7 @@ impl Replica {
         let names = if new.is_empty() {
             Vec::new()
         } else {
-            primitives::internal::name_pieces(self.machine.store(), self.machine.query_environment(), &new)
+            primitives::name_pieces(self.machine.store(), self.machine.query_environment(), &new)
         };
         self.repairs.lost.extend(faults.into_iter().zip(new.into_iter().zip(names)));
     }
@@ -158,7 +158,6 @@ impl Replica {
     pub fn blocked(&self) -> Option<Error> {
         let (fault, _) = self.repairs.blocked.as_ref()?;
         let cause = self.repairs.loss(fault).unwrap_or_else(|| fault.clone().into());
-        // The controller of release `6506583c` reads these words.
         Some(cause.context("cannot apply the next log entry"))
     }
 
@@ -170,7 +169,7 @@ impl Replica {
         let lost = self.lost_pieces().map(|(id, _)| id.clone());
         if self.check_not_stuck().is_ok() || self.protocol.leadership().role != Role::Leader {
             let (mut pieces, mut bytes) = (Vec::new(), 0);
-            for piece in lost.map(|id| primitives::internal::piece_to_wire(&id)) {
+            for piece in lost.map(|id| primitives::piece_to_wire(&id)) {
                 bytes += piece.encoded_len();
                 pieces.push(piece);
                 if bytes >= DISCARDED_BYTES_MAX {

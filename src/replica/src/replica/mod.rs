@@ -26,12 +26,11 @@ use synod_types::{
 use crate::access::Callers;
 use crate::admin::{AdminRequests, Administration};
 use crate::event::{ClientId, Effect, Input, Options};
-use crate::fitness::{CAUGHT_UP_ENTRIES, Fitness};
+use crate::fitness::Fitness;
 use crate::leader::Leading;
 use crate::leader::eviction::Uses;
 use crate::leader::expiry::{ActiveClock, CALL_INTERVAL_MAX};
 use crate::leader::wall_time::{Reading, WallClocks};
-use crate::legacy::LegacyClients;
 use crate::machine::state_check::{StateChecks, StateReport};
 use crate::machine::{AppliedEntry, Machine};
 use crate::neighbors::memory_share;
@@ -65,7 +64,6 @@ pub struct Replica {
     callers: Callers,
     /// Clients that are not in it are exempt from etcd's Auth.
     etcd_permissions: BTreeMap<ClientId, EtcdPermission>,
-    legacy: LegacyClients,
     replies: Replies,
     watches: Watches,
     leading: Option<Leading>,
@@ -163,7 +161,6 @@ impl Replica {
             reads: Reads::default(),
             callers: Callers::default(),
             etcd_permissions: BTreeMap::new(),
-            legacy: LegacyClients::default(),
             replies: Replies::new(options.client_reply_bytes_max, options.reply_bytes_max),
             watches: Watches::new(machine.history().last(), options.events_in_flight_bytes_max),
             leading: None,
@@ -209,10 +206,7 @@ impl Replica {
                 self.fitness.disk.done(token, self.now);
                 self.protocol.persisted(self.now, token);
             }
-            Input::Caller(client, caller) => {
-                self.legacy.remove(client);
-                self.callers.insert(client, caller);
-            }
+            Input::Caller(client, caller) => self.callers.insert(client, caller),
             Input::EtcdPermission(client, permission) => {
                 self.etcd_permissions.insert(client, permission);
             }
@@ -220,7 +214,6 @@ impl Replica {
             Input::Disconnected(client) => {
                 self.callers.remove(client);
                 self.etcd_permissions.remove(&client);
-                self.legacy.remove(client);
                 self.reads.remove_client(client);
                 self.replies.disconnect(client);
                 self.watches.remove_client(client);
@@ -250,7 +243,6 @@ impl Replica {
                 self.fitness.heard(member, report, self.leadership.leader, &self.machine);
             }
             Input::Synced { took, is_shared } => self.fitness.disk.synced(took, is_shared, self.now),
-            Input::LegacyClient(client) => self.legacy.admit(client),
             Input::RecordEntries(is_on) => self.recorded = is_on.then(Vec::new),
             Input::Propose(request, body) => self.propose_for_admin(request, body),
             Input::DiscardLost(request) => self.discard_lost(request),
@@ -267,9 +259,9 @@ impl Replica {
         self.effects.extend(started.err().map(|error| Effect::AdminReply(request, Err(error))));
     }
 
-    /// The application and the name of the primitive that a client names by this ID, if it exists.
-    pub fn name_of(&self, client: ClientId, id: PrimitiveId) -> Option<(String, String)> {
-        synod_primitives::name_of(self.machine.store(), self.legacy.current_id(&self.machine, client, id))
+    /// The application and the name of a primitive, if it exists.
+    pub fn name_of(&self, id: PrimitiveId) -> Option<(String, String)> {
+        synod_primitives::name_of(self.machine.store(), id)
     }
 
     /// The wall time that the members agree on, given what the clock of this one shows.
@@ -415,13 +407,6 @@ impl Replica {
         self.proposals.overload(self.now)
     }
 
-    /// For the released replica, which has no fitness.
-    pub(crate) fn has_caught_up(&self) -> bool {
-        self.lag() <= CAUGHT_UP_ENTRIES
-            && self.repairs.blocked.is_none()
-            && self.protocol.is_in_configuration()
-    }
-
     /// The number of entries that are known to be committed, but not applied here.
     fn lag(&self) -> u64 {
         self.protocol.known_commit().get().saturating_sub(self.machine.applied().log_index.get())
@@ -438,6 +423,7 @@ impl Replica {
     }
 
     /// The latest time that a call has reported.
+    #[cfg(test)]
     pub(crate) const fn now(&self) -> Monotonic {
         self.now
     }

@@ -57,7 +57,7 @@ pub(super) fn check_query(machine: &Machine, query: &Query) -> Result<(), Error>
     found.map_or(Ok(()), |(kind, name)| check_name(machine, kind, &name))
 }
 
-/// Checks that the changes which a watch selects happen on this partition. `id` is the current ID of its primitive.
+/// Checks that the changes which a watch selects happen on this partition. `id` is that of its primitive.
 pub(super) fn check_watch(machine: &Machine, id: PrimitiveId, watch: &Watch) -> Result<(), Error> {
     let checked = match (identify(machine, id, watch.description.as_ref())?, &watch.filter) {
         (Some((kind, _)), Some(watch::Filter::Key(key))) if kind.is_keyed() && !key.is_empty() => {

@@ -166,12 +166,9 @@ impl Replica {
         &mut self,
         client: ClientId,
         tag: Tag,
-        mut propose: session::Propose,
+        propose: session::Propose,
         chosen_session: Option<ChosenSession>,
     ) -> Result<(), Error> {
-        let legacy =
-            self.legacy.translate_write(&self.machine, self.protocol.leadership(), client, &mut propose)?;
-        let waiter = legacy.map_or(Waiter::Client(client, tag), |write| Waiter::Legacy(client, tag, write));
         let session::Propose { session_id, sequence, acknowledged, command } = propose;
         // Every replica decodes the command, also after each restart.
         if command.len() > REQUEST_PARTS_MAX {
@@ -180,7 +177,7 @@ impl Replica {
         let body = Some(ProposalBody::Command(command));
         let proposal =
             Proposal { session_id, sequence, acknowledged, body, chosen_session, ..Proposal::default() };
-        self.queue(client, proposal, waiter, Subject::default())
+        self.queue(client, proposal, Waiter::Client(client, tag), Subject::default())
     }
 
     /// Checks what a client writes to the log, before it is logged: a log entry that is larger than promised would stop
@@ -334,11 +331,7 @@ impl Replica {
             check_length("filter", key.len(), key_bytes_max)?;
         }
         let primitive = PrimitiveId(watch.primitive);
-        placement::check_watch(
-            &self.machine,
-            self.legacy.current_id(&self.machine, client, primitive),
-            &watch,
-        )?;
+        placement::check_watch(&self.machine, primitive, &watch)?;
         // Without a copy, the watch would keep the whole frame of its request in memory.
         let keys = match watch.filter {
             None => Keys::All,
@@ -449,11 +442,7 @@ impl Replica {
     fn serve(&mut self, waiting: Waiting) -> Result<(), Fault> {
         let watched =
             matches!(waiting.read, Read::Watch(..)).then(|| self.application_of(&waiting)).flatten();
-        let Waiting { client, tag, mut read, .. } = waiting;
-        if let Some(known) = self.legacy.translate_read(&self.machine, client, &mut read).transpose() {
-            self.reply(client, tag, known.map_or_else(|error| self.error_body(&error), reply::Body::Result));
-            return Ok(());
-        }
+        let Waiting { client, tag, read, .. } = waiting;
         let checked = self.callers.check_read(client, &read, &self.machine)?;
         if let Err(error) = checked.and_then(|()| self.check_etcd_read(client, &read)) {
             self.reply_error(client, tag, &error);
@@ -475,7 +464,7 @@ impl Replica {
                             reply::Body::Error(WireError { is_final: true, ..error.into() }),
                         );
                     }
-                    Err(error) => self.reply_error(client, tag, &self.legacy.translate_error(client, error)),
+                    Err(error) => self.reply_error(client, tag, &error),
                 }
             }
             Read::Scan(scan) => {
@@ -485,7 +474,7 @@ impl Replica {
                         let index = self.machine.applied().index;
                         self.effects.push(Effect::Scan { client, tag, index, chunks });
                     }
-                    Err(error) => self.reply_error(client, tag, &self.legacy.translate_error(client, error)),
+                    Err(error) => self.reply_error(client, tag, &error),
                 }
             }
             Read::KeepAlive(session) => self.keep_alive(client, tag, session),
@@ -572,9 +561,7 @@ impl Replica {
 
     pub(super) fn reply_to_waiter(&mut self, waiter: Waiter, error: &Error) {
         match waiter {
-            Waiter::Client(client, tag) | Waiter::Legacy(client, tag, _) | Waiter::Opener(client, tag) => {
-                self.reply_error(client, tag, error)
-            }
+            Waiter::Client(client, tag) | Waiter::Opener(client, tag) => self.reply_error(client, tag, error),
             Waiter::Admin(request) => self.effects.push(Effect::AdminReply(request, Err(error.clone()))),
             Waiter::Expiry(_) | Waiter::Eviction(_) | Waiter::FirstRevision => {}
         }

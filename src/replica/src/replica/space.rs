@@ -1,5 +1,6 @@
 //! What a replica does about the space of its volume: it keeps commands out of the log, and returns unused space.
 
+use prost::Message as _;
 use synod_primitives as primitives;
 use synod_primitives::VolumeUse;
 use synod_proto::log::v1::Proposal;
@@ -28,7 +29,7 @@ fn volume_use(proposal: &Proposal, machine: &Machine) -> VolumeUse {
         }
         _ => None,
     };
-    command.and_then(|it| it.operation).as_ref().map_or(VolumeUse::None, primitives::internal::volume_use)
+    command.and_then(|it| it.operation).as_ref().map_or(VolumeUse::None, primitives::volume_use)
 }
 
 /// Replaces a large command by its hash if the volume is full. It is still logged, because it might repeat a request that was
@@ -115,7 +116,7 @@ impl Replica {
             _ => false,
         };
         if is_rejected && !self.machine.has_result_of(proposal)? {
-            Err(primitives::internal::volume_full())
+            Err(primitives::volume_full())
         } else {
             Ok(())
         }
@@ -147,7 +148,7 @@ impl Replica {
         }
         self.snapshots.volume.next_chunks = self.now + CHUNKS_PAUSE;
         self.machine.configuration().feature_level.has(Feature::ChunksOnFullVolume)
-            && primitives::internal::has_unused_chunks(self.machine.store())
+            && primitives::has_unused_chunks(self.machine.store())
     }
 
     /// Moves the values out of one sparse file, if that is due. Later snapshots then remove the file.

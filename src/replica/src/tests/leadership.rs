@@ -168,7 +168,7 @@ fn bug_requested_transfer_waits_briefly_for_the_writes_in_flight() {
     }
 }
 
-/// The report of a member of an earlier release.
+/// A report that has only the state of the volume.
 fn volume_of(member: MemberId, volume_full: bool) -> Input {
     Input::PeerFitness(member, FitnessReport::of(&peer::Message { volume_full, ..peer::Message::default() }))
 }

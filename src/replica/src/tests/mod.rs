@@ -11,7 +11,6 @@ mod expiry;
 mod feature_level;
 mod fitness;
 mod leadership;
-mod legacy;
 mod limits;
 mod payloads;
 mod placement;

@@ -31,8 +31,6 @@ pub(crate) struct Answers {
     pub(crate) queued: VecDeque<Unread>,
     pub(crate) reading: Vec<Unread>,
     pub(crate) failed: Vec<Unread>,
-    /// Whether the replica reads payloads itself, instead of its driver.
-    pub(crate) reads_inline: bool,
 }
 
 impl Answers {

@@ -12,7 +12,6 @@ use synod_types::{Error, LogIndex, Monotonic, PrimitiveId, SessionId, Term};
 use super::queue::{Class, Queue, Subject, Write};
 use super::window::Window;
 use crate::event::{ClientId, Options, Tag};
-use crate::legacy::LegacyWrite;
 use crate::machine::Machine;
 
 /// An overload is reported for this long, so that a status does not change with each gap in it.
@@ -29,8 +28,6 @@ const ENTRIES_PER_SYNC: u32 = 16;
 pub(crate) enum Waiter {
     /// A client that sent a write or closed its session.
     Client(ClientId, Tag),
-    /// A client whose write has a legacy ID.
-    Legacy(ClientId, Tag, LegacyWrite),
     /// A client that opened a session.
     Opener(ClientId, Tag),
     /// No client: the leader closes an expired session.
@@ -47,9 +44,7 @@ impl Waiter {
     /// The request, if it is that of a client.
     pub(super) const fn request(self) -> Option<(ClientId, Tag)> {
         match self {
-            Self::Client(client, tag) | Self::Legacy(client, tag, _) | Self::Opener(client, tag) => {
-                Some((client, tag))
-            }
+            Self::Client(client, tag) | Self::Opener(client, tag) => Some((client, tag)),
             Self::Expiry(_) | Self::Eviction(_) | Self::FirstRevision | Self::Admin(_) => None,
         }
     }

@@ -20,7 +20,6 @@ use super::records::{
     unreadable,
 };
 use super::replay::kind_of;
-use crate::legacy::LegacyIds;
 use crate::machine::meta::{decode, encode};
 use crate::machine::results::Results;
 use crate::machine::sessions::OpenSessions;
@@ -72,7 +71,6 @@ impl Machine {
         self.history = History::after(applied.position);
         self.open_sessions = OpenSessions::of(&*self.store)?;
         self.results = Results::default();
-        self.legacy_ids = LegacyIds::load(&*self.store, self.context.applied.position)?;
         Ok(())
     }
 

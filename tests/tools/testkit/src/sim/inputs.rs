@@ -24,7 +24,7 @@ macro_rules! inputs {
 inputs! {
     Tick Message Configured PeerLost Persisted Caller Request Disconnected EventsSent RepliesSent Admin
     SnapshotSaved SnapshotSent SnapshotReceived DiskFailed Damaged WallClock FreeBytes NodeSpace Neighbors
-    PeerFitness Synced LegacyClient RecordEntries Propose DiscardLost Swap PayloadsLoaded Rewrite Repaired
+    PeerFitness Synced RecordEntries Propose DiscardLost Swap PayloadsLoaded Rewrite Repaired
     PeerBlocked EtcdPermission
 }
 

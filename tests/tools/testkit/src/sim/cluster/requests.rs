@@ -1,16 +1,14 @@
-//! A reader cannot write, an ID of the first release finds its primitive, an administrator cannot discard intact data, and an
-//! epoch raises the numbers once.
+//! A reader cannot write, an administrator cannot discard intact data, and an epoch raises the numbers once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use synod_primitives::GAP;
 use synod_proto::log::v1::{BeginEpoch, proposal};
-use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::value::v1::SetRequest;
 use synod_replica::{Caller, Input, number_by_clock};
-use synod_types::{AccessLevel, ErrorCode, EtcdPermission, LogTime, PrimitiveId, PrimitiveKind};
+use synod_types::{AccessLevel, ErrorCode, EtcdPermission, LogTime, PrimitiveKind};
 
 use super::Cluster;
 use crate::sim::direct::{Purpose, Target};
@@ -43,14 +41,9 @@ impl Cluster {
             result.as_ref().is_err_and(|it| it.code() == ErrorCode::Forbidden) && self.records() == empty;
         self.require(INVARIANT, (!is_denied).then(|| format!("the write of a reader returns {result:?}")))?;
 
-        let primitive = PrimitiveId::legacy(APPLICATION, VALUE.kind, &VALUE.name()).get();
-        let result =
-            self.call_as(0, &Command { primitive, ..set }, |client| Some(Input::LegacyClient(client)))?;
+        self.execute(INVARIANT, 0, &set)?;
         let written = self.records();
-        self.require(
-            INVARIANT,
-            (written == empty).then(|| format!("a legacy ID writes nothing: {result:?}")),
-        )?;
+        self.require(INVARIANT, (written == empty).then(|| "a permitted write stores nothing".to_owned()))?;
 
         self.administer(0, Input::DiscardLost)?;
         self.require(INVARIANT, (self.records() != written).then(|| "intact data was discarded".to_owned()))?;
