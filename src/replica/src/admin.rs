@@ -5,7 +5,7 @@ use prost::Message as _;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Proposal, RaiseFeatureLevel};
 use synod_protocol::{Change, Protocol, Rejected, Role, Status, Swap};
-use synod_types::{Error, ErrorCode, Feature, FeatureLevel, LogIndex, MemberId, Monotonic, Quorums};
+use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, MemberId, Monotonic, Quorums};
 
 use crate::Effect;
 use crate::event::{Admin, Options};
@@ -106,14 +106,6 @@ impl Administration<'_> {
     fn swap(&mut self, request: u64, swap: Swap) -> Result<(), Error> {
         if self.protocol.leadership().role != Role::Leader {
             return Err(not_leader(self.protocol, self.member));
-        }
-        let level = self.machine.configuration().feature_level;
-        if !level.has(Feature::MemberSwaps) {
-            let message = format!(
-                "a swap requires feature level {}, but the partition has level {level}: promote the learner, then remove the voter",
-                Feature::MemberSwaps.level()
-            );
-            return Err(Error::new(ErrorCode::NotSupported, message));
         }
         self.check_caught_up(swap.learner)?;
         self.check_quorum_without(swap.voter, Some(swap.learner))?;

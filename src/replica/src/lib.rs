@@ -46,6 +46,7 @@
 //!
 //! - The reply to a write is returned only after the write is committed and applied here.
 //! - A linearizable read sees every write that was acknowledged before the read arrived.
+//! - No request and no timer is executed below feature level 5. A leader first raises the level: see `replica::upgrade`.
 //! - A session never ends before its timeout has passed since the last answered keep-alive.
 //! - All state kept for clients is bounded. Requests beyond a limit are rejected immediately with RESOURCE_EXHAUSTED.
 //!
@@ -75,7 +76,7 @@ pub use buffers::buffer_bytes;
 pub use event::{Admin, ClientId, ClockKeyspace, DamagedFile, Effect, Input, Options, SnapshotJob, Tag};
 pub use fitness::balance::{BalanceView, Balancer, Offer};
 pub use fitness::{FitnessReport, Unfit};
-pub use machine::feature_level::{FIRST_LEVEL, Features};
+pub use machine::feature_level::Features;
 pub use machine::restore::number_by_clock;
 pub use machine::{BootstrapConfiguration, Configuration, History};
 pub use neighbors::{Neighbors, memory_share};

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use prost::Message as _;
 use synod_primitives::Placement;
 use synod_proto::map::v1::PutRequest;
 use synod_proto::primitive::v1::command::Operation;

@@ -1,4 +1,4 @@
-//! Runs that concentrate on one subject. Feature level 1 has the behavior of release `2179b389`, whose faults they must find.
+//! Runs that concentrate on one subject.
 
 use std::ops::Range;
 
@@ -8,44 +8,45 @@ use synod_types::FeatureLevel;
 
 use crate::runner::{Summary, run_each};
 
+const SERVED_LEVELS: [FeatureLevel; 2] = [FeatureLevel::OLDEST_SERVED, FeatureLevel::LATEST];
+
 fn run(focus: Focus, level: FeatureLevel, seeds: Range<u64>) -> Summary {
     let summary = run_each("this test", seeds, |seed| run_focused(focus, level, seed));
     println!("{summary}");
     summary
 }
 
-/// The number of seeds that violate this invariant. No seed violates another one.
-#[track_caller]
-fn violations(summary: &Summary, invariant: &str) -> usize {
-    for (seed, why) in &summary.failures {
-        println!("seed {seed}: {why}");
-        assert!(why.starts_with(invariant), "seed {seed}: {why}");
+#[test]
+fn work_of_an_entry_is_bounded() {
+    for level in SERVED_LEVELS {
+        run(Focus::ExpensiveCommand, level, 0..by_effort(1, 2)).assert_no_violation();
     }
-    summary.failures.len()
 }
 
 #[test]
-fn work_of_an_entry_is_bounded_only_at_the_latest_level() {
-    let seeds = by_effort(1, 2);
-    let first = run(Focus::ExpensiveCommand, FeatureLevel::FIRST, 0..seeds);
-    assert_eq!(violations(&first, "bounded work") as u64, seeds);
-    run(Focus::ExpensiveCommand, FeatureLevel::LATEST, 0..seeds).assert_no_violation();
+fn state_limit_counts_the_effect_of_a_command() {
+    for level in SERVED_LEVELS {
+        run(Focus::FullPartition, level, 0..by_effort(2, 10)).assert_no_violation();
+    }
 }
 
 #[test]
-fn state_limit_counts_the_effect_only_at_the_latest_level() {
-    assert!(
-        violations(&run(Focus::FullPartition, FeatureLevel::FIRST, 0..by_effort(2, 10)), "state limit") > 0
-    );
-    run(Focus::FullPartition, FeatureLevel::LATEST, 0..by_effort(2, 10)).assert_no_violation();
+fn old_level_is_raised_before_any_request_despite_crashes_and_leader_changes() {
+    let seeds = by_effort(6, 60);
+    let mut interruptions = 0;
+    for (level, seeds) in SERVED_LEVELS.into_iter().zip([0..seeds, seeds..2 * seeds]) {
+        let summary = run(Focus::Raise, level, seeds);
+        summary.assert_no_violation();
+        interruptions += summary.answers;
+    }
+    assert!(interruptions >= seeds / 2, "only {interruptions} raises were interrupted");
 }
 
 #[test]
 fn values_that_are_intact_on_any_replica_are_repaired_on_all() {
     const SEEDS_MAX: u64 = 30;
     let seeds = by_effort(3, SEEDS_MAX);
-    // At level 2, log entries read payloads.
-    for level in [FeatureLevel(2), FeatureLevel::LATEST] {
+    for level in SERVED_LEVELS {
         let summary = run(Focus::DamagedValues, level, 0..seeds);
         summary.assert_no_violation();
         let (mut repaired, mut further) = (summary.answers, seeds..SEEDS_MAX);

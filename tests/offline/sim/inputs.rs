@@ -29,8 +29,8 @@ fn inputs_are_counted_and_all_occur_at_full_effort() {
         let summary = run_each("this test", seeds, |seed| match seed % 3 {
             0 => run_with(ProtocolKind::Raft, seed / 3, false),
             1 => run_with(ProtocolKind::Log, seed / 3, false),
-            // At level 2, log entries read payloads, so damage can block them.
-            _ => run_focused(Focus::DamagedValues, FeatureLevel(2), seed / 3),
+            // A move between queues reads its payload, so damage can block its entry.
+            _ => run_focused(Focus::DamagedValues, FeatureLevel::LATEST, seed / 3),
         });
         summary.assert_no_violation();
         inputs.include(summary.inputs);

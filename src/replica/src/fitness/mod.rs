@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_protocol::{Protocol, Role, Status};
-use synod_types::{Feature, LogIndex, MemberId, Monotonic};
+use synod_types::{LogIndex, MemberId, Monotonic};
 
 use self::disk::Disk;
 pub use self::report::FitnessReport;
@@ -151,7 +151,7 @@ impl Fitness {
         } else if now >= self.next_comparison {
             self.next_comparison = now + COMPARE_INTERVAL;
             let status = protocol.status();
-            self.own.majority = self.majority(&status, machine);
+            self.own.majority = self.majority(&status);
             self.awaited_after = Some(status.commit).filter(|commit| *commit < status.last_index);
         }
         // A follower has the verdict of its leader.
@@ -183,7 +183,7 @@ impl Fitness {
     }
 
     /// Voters that have failed otherwise do not count, so a slow or full replica stays fit while the partition needs it.
-    fn majority(&self, status: &Status, machine: &Machine) -> Majority {
+    fn majority(&self, status: &Status) -> Majority {
         let voters = &status.membership.voters;
         let active = status.progress.iter().filter(|it| it.active && voters.contains(&it.member));
         let working: Vec<_> = active
@@ -195,12 +195,8 @@ impl Fitness {
         let with_space = working.iter().filter(|it| !it.is_volume_full).count();
         Majority {
             sync: syncs.get(voters.len() / 2).copied(),
-            has_space: all_report_space(machine) && 2 * with_space > voters.len(),
+            has_space: 2 * with_space > voters.len(),
             ..self.own.majority
         }
     }
-}
-
-fn all_report_space(machine: &Machine) -> bool {
-    machine.configuration().feature_level.has(Feature::VolumeGuard)
 }

@@ -29,8 +29,9 @@ impl FirstRevision {
         proposals: &mut Proposals,
     ) -> Result<(), Fault> {
         let configuration = machine.configuration();
-        let feature = if *is_provisional { Feature::ProvisionalRevisions } else { Feature::KeyspaceMoves };
-        if self.is_checked || !configuration.feature_level.has(feature) {
+        let lacks_feature =
+            *is_provisional && !configuration.feature_level.has(Feature::ProvisionalRevisions);
+        if self.is_checked || lacks_feature {
             return Ok(());
         }
         self.is_checked = true;

@@ -139,7 +139,6 @@ impl Leading {
         // Even a short time without a leader can hide a rollback, and the index follows the time of the first entry.
         let exact = wall.filter(|_| !self.announced && level.has(Feature::TokensByClock));
         let correction = wall
-            .filter(|_| level.has(Feature::WallTime))
             .and_then(|wall| wall.correct(counted, self.wall_offset_ms, uncounted))
             .or_else(|| exact?.catch_up(counted, self.wall_offset_ms));
         let time = correction.map_or(counted, |correction| correction.time);

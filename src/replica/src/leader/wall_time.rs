@@ -1,7 +1,7 @@
 //! Wall time: the clocks of the members, and how the leader adapts log time to them.
 //!
 //! Log time measures durations, and an offset turns it into the wall time that users see. The leader changes both through
-//! the log, from feature level 2 on:
+//! the log:
 //!
 //! | cause of a difference | log time | offset |
 //! |---|---|---|

@@ -14,7 +14,8 @@ use synod_proto::primitive::v1::{Command, undo};
 use synod_proto::types::v1 as wire;
 use synod_storage::state::Fault;
 use synod_types::{
-    Error, ErrorCode, Feature, FeatureLevel, Index, LogTime, PrimitiveId, Reason, Sequence, SessionId,
+    Error, ErrorCode, Feature, FeatureLevel, Index, LogTime, PastFeature, PrimitiveId, Reason, Sequence,
+    SessionId,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -87,7 +88,7 @@ impl Machine {
         self.is_volume_full = batch.volume_full;
         self.context.meter.set_volume_full(batch.volume_full);
         self.context.meter.set_neighbor_bytes(batch.neighbor_bytes);
-        if batch.volume_full && self.query_environment().level.has(Feature::ChunksOnFullVolume) {
+        if batch.volume_full && !self.replays_before(PastFeature::ChunksOnFullVolume) {
             primitives::free_unused_chunks(&mut *self.store)?;
         }
         if batch.leader_change || batch.wall_offset_ms.is_some() {
@@ -109,10 +110,14 @@ impl Machine {
         Ok(())
     }
 
+    /// Whether the current entry is from a log whose level lacks a feature.
+    fn replays_before(&self, feature: PastFeature) -> bool {
+        self.context.configuration.feature_level.replays_before(feature)
+    }
+
     /// Whether the current entry has done less than this work, or is not limited.
     fn has_work_left(&self, max: u64) -> bool {
-        self.context.meter.since(self.entry_start) < max
-            || !self.query_environment().level.has(Feature::WorkBudget)
+        self.context.meter.since(self.entry_start) < max || self.replays_before(PastFeature::WorkBudget)
     }
 
     /// Fires at most `max` of the timers that are due at `until`. The others stay due, and the leader proposes another
@@ -205,7 +210,7 @@ impl Machine {
             }
             (Some(Body::BeginEpoch(begin)), _) => Ok(self.begin_epoch(begin)?),
             (None, _) => {
-                return Err(Fault("a proposal was not decoded".to_owned()));
+                return Err(Fault::new("a proposal was not decoded".to_owned()));
             }
         };
         let result = result.map(|()| Bytes::new());
@@ -229,7 +234,7 @@ impl Machine {
         user: u64,
         effects: &mut Effects,
     ) -> Result<Result<SessionId, Error>, Fault> {
-        if self.query_environment().level.has(Feature::UniqueSessionIds) {
+        if !self.replays_before(PastFeature::UniqueSessionIds) {
             let (placement, index) =
                 (&self.context.configuration.placement, self.context.applied.index.get());
             let (here, partitions) =
@@ -284,7 +289,7 @@ impl Machine {
         sequence: Sequence,
     ) -> Result<bool, Fault> {
         let name = chosen.and_then(|chosen| Name::new(&chosen.uuid, user).ok());
-        match name.filter(|_| self.query_environment().level.has(Feature::LastWriteOfEndedSession)) {
+        match name.filter(|_| !self.replays_before(PastFeature::LastWriteOfEndedSession)) {
             Some(name) => chosen_sessions::ended_before(&*self.store, name, sequence),
             None => Ok(false),
         }
@@ -297,7 +302,7 @@ impl Machine {
         user: u64,
         effects: &mut Effects,
     ) -> Result<Result<(), Error>, Fault> {
-        let remembers = self.query_environment().level.has(Feature::LastWriteOfEndedSession);
+        let remembers = !self.replays_before(PastFeature::LastWriteOfEndedSession);
         let last = remembers.then(|| Results::last(&*self.store, session).unwrap_or_default());
         let Some(record) = sessions::close(&mut *self.store, &mut self.results, session, user)? else {
             return Ok(Err(sessions::not_found()));
@@ -372,7 +377,7 @@ impl Machine {
             }
             Admission::Reject(mut error) => {
                 if error.code() == ErrorCode::SessionNotFound
-                    && self.query_environment().level.has(Feature::UniqueSessionIds)
+                    && !self.replays_before(PastFeature::UniqueSessionIds)
                 {
                     error = sessions::not_found_here(session, &self.context.configuration.placement)
                         .unwrap_or(error);
@@ -401,7 +406,7 @@ impl Machine {
                 return Ok(Err(error));
             }
         }
-        let is_by_type = self.is_volume_full && !self.query_environment().level.has(Feature::VolumeGuard);
+        let is_by_type = self.is_volume_full && self.replays_before(PastFeature::VolumeGuard);
         if is_by_type && command.operation.as_ref().is_some_and(fills_volume) {
             return Ok(Err(primitives::volume_full()));
         }

@@ -2,7 +2,7 @@
 //!
 //! All replicas execute the same log, so each of them must know everything in it. The feature level of a partition
 //! says what its log can contain. It is part of the replicated configuration. The operator raises it through the log when all
-//! members support the next level.
+//! members support the next level. Up to [`FeatureLevel::OLDEST_SERVED`], the leader does that by itself.
 //!
 //! - The leader rejects features above the level, and commands that it does not know completely, before it logs them.
 //! - A replica that does not know an entry or a snapshot completely stops. It has lost no data, and continues after an
@@ -38,69 +38,8 @@ use super::commands::{
     Decoder, Partial, {self},
 };
 
-/// The level at which a partition is bootstrapped, whatever the versions of its members. The controller then raises it.
-pub const FIRST_LEVEL: FeatureLevel = FeatureLevel::FIRST;
-
-/// What each level after the first one added, in the order of the levels.
+/// What each level after [`FeatureLevel::OLDEST_SERVED`] added, in the order of the levels.
 const ADDED: &[Addition] = &[
-    Addition::field(Feature::ChosenSessions, "a session with a UUID", &[11]),
-    Addition::field(Feature::Transfers, "a move to another partition", &[4, 920]),
-    Addition::field(Feature::Transfers, "a move to another partition", &[4, 1120]),
-    Addition::field(Feature::EqualWritesChangeVersion, "skip_if_equal", &[4, 301, 6]),
-    Addition::field(Feature::EqualWritesChangeVersion, "skip_if_equal", &[4, 306, 2, 1, 6]),
-    Addition::field(Feature::EqualWritesChangeVersion, "skip_if_equal", &[4, 308, 2, 1, 6]),
-    Addition::field(Feature::WithdrawalBySession, "session_id in a withdrawal", &[4, 1109, 3]),
-    Addition::field(Feature::WithdrawalBySession, "session_id in a withdrawal", &[4, 1407, 3]),
-    Addition::field(Feature::RedriveOne, "redriving one dead letter", &[4, 1111]),
-    Addition::field(Feature::RedriveOne, "redriving a failed message", &[4, 1411]),
-    Addition::field(Feature::KeyspaceImport, "an import into a keyspace", &[4, 1315]),
-    Addition::field(Feature::MessageLimit, "a limit of the messages", &[8, 12]),
-    Addition::field(Feature::VolumeGuard, "a rejected command", &[12]),
-    Addition::field(Feature::DiscardLost, "discarding lost data", &[13]),
-    Addition::field(Feature::UnstartedMessages, "unstarted in a rejection", &[4, 1105, 4]),
-    Addition::field(Feature::UnstartedMessages, "unstarted in a rejection", &[4, 1409, 5]),
-    Addition::field(Feature::PutWithoutPrevious, "omit_previous", &[4, 301, 7]),
-    Addition::field(Feature::PutWithoutPrevious, "omit_previous", &[4, 306, 2, 1, 7]),
-    Addition::field(Feature::PutWithoutPrevious, "omit_previous", &[4, 308, 2, 1, 7]),
-    Addition::field(Feature::UnlimitedGuards, "confirming a fencing token", &[4, 8]),
-    Addition::field(Feature::MessageRecords, "an ID or a header of a message", &[4, 1101, 7]),
-    Addition::field(Feature::MessageRecords, "a duplicate window", &[4, 1101, 8]),
-    Addition::field(Feature::MessageRecords, "a push of dead letters", &[4, 1101, 9]),
-    Addition::field(Feature::MessageRecords, "the name of a worker", &[4, 1103, 8]),
-    Addition::field(Feature::MessageRecords, "the name of a worker", &[4, 1406, 6]),
-    Addition::field(Feature::MessageRecords, "excused in a rejection", &[4, 1105, 5]),
-    Addition::field(Feature::MessageRecords, "excused in a rejection", &[4, 1409, 6]),
-    Addition::field(Feature::MessageRecords, "the error of a message", &[4, 1105, 6]),
-    Addition::field(Feature::MessageRecords, "the error of a message", &[4, 1408, 5]),
-    Addition::field(Feature::MessageRecords, "the error of a message", &[4, 1409, 7]),
-    Addition::field(Feature::MessageRecords, "dead in a rejection", &[4, 1105, 7]),
-    Addition::field(Feature::MessageRecords, "unseen_after in a withdrawal", &[4, 1109, 4]),
-    Addition::field(Feature::MessageRecords, "unseen_after in a withdrawal", &[4, 1407, 4]),
-    Addition::field(Feature::MessageRecords, "consumer in a withdrawal", &[4, 1407, 5]),
-    Addition::field(Feature::MessageRecords, "canceling a message", &[4, 1112]),
-    Addition::field(Feature::MessageRecords, "retrying a message", &[4, 1113]),
-    Addition::field(Feature::MessageRecords, "moving a message with its record", &[4, 920, 4, 1, 4]),
-    Addition::field(Feature::MessageRecords, "moving a message with its record", &[4, 1120, 4, 1, 4]),
-    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 3, 2]),
-    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 6]),
-    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 7]),
-    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 8]),
-    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 9]),
-    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 10]),
-    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 11]),
-    Addition::field(Feature::KeyspaceMoves, "skipping revisions", &[4, 1315, 4, 3]),
-    Addition::field(Feature::KeyspaceMoves, "skipping revisions", &[4, 1315, 12]),
-    Addition::field(Feature::KeyspaceMoves, "freezing a keyspace", &[4, 1316]),
-    Addition::field(Feature::DeclaredCopies, "beginning an epoch", &[40]),
-    Addition::field(Feature::SeparateMapTtl, "changing only the TTL of an entry", &[4, 312]),
-    Addition::field(Feature::SeparateMapTtl, "keeping the TTL of an entry", &[4, 313]),
-    Addition::field(Feature::SeparateMapTtl, "keeping the TTL of an entry", &[4, 314]),
-    Addition::field(Feature::ApplicationLimit, "a limit of the applications", &[8, 60]),
-    Addition::field(Feature::QueueControls, "pausing a queue", &[4, 1114]),
-    Addition::field(Feature::QueueControls, "a maximum rate", &[4, 2, 4, 1100, 4]),
-    Addition::field(Feature::QueueControls, "a maximum rate", &[4, 2, 4, 1100, 5]),
-    Addition::field(Feature::QueueControls, "a maximum age of dead letters", &[4, 2, 4, 1100, 6]),
-    Addition::field(Feature::WindowImport, "an import of duplicate windows", &[4, 1115]),
     Addition::field(Feature::CheckedCounters, "wrap in an increment", &[4, 103, 3]),
     Addition::field(Feature::CheckedCounters, "wrap in a decrement", &[4, 104, 3]),
     Addition::field(Feature::CheckedCounters, "wrap in an increment", &[4, 307, 4]),
@@ -202,7 +141,9 @@ impl Features {
         machine: &Machine,
         term: Term,
     ) -> Result<Option<Box<Command>>, Error> {
-        let checked = self.check_proposal(proposal, decoded, machine.configuration().feature_level);
+        // A leader below the oldest served level raises it before it logs any proposal.
+        let level = machine.configuration().feature_level.max(FeatureLevel::OLDEST_SERVED);
+        let checked = self.check_proposal(proposal, decoded, level);
         // Otherwise, the level might be higher, and an earlier attempt of the request might have been executed.
         let is_level_known = machine.applied().term == term;
         if checked.is_err() && !is_level_known {
@@ -401,9 +342,8 @@ mod tests {
     #[test]
     fn added_features_are_sorted_by_level() {
         assert!(ADDED.is_sorted_by_key(|feature| feature.level));
-        assert!(
-            ADDED.iter().all(|feature| feature.level > FIRST_LEVEL && feature.level <= FeatureLevel::LATEST)
-        );
+        let later = FeatureLevel::OLDEST_SERVED.get() + 1..=FeatureLevel::LATEST.get();
+        assert!(ADDED.iter().all(|feature| later.contains(&feature.level.get())));
     }
 
     /// Whether a partition with this level rejects a command.
@@ -414,86 +354,13 @@ mod tests {
     }
 
     #[test]
-    fn each_part_of_message_records_requires_level_4() {
-        use synod_proto::primitive::v1::Transferred;
-        use synod_proto::primitive::v1::transfer_request::Add;
-        use synod_proto::{primitive, queue, stream};
-        macro_rules! check {
-            ($variant:ident, $kind:ident::$request:ident: $($field:ident = $value:expr),+) => {$(
-                let new = Operation::$variant($kind::v1::$request { $field: $value, ..Default::default() });
-                assert!(is_rejected(&new, 3) && !is_rejected(&new, 4), "{:?}", new);
-            )+};
-        }
-        let value = Some(Transferred { record: Some(MessageRecord::default()), ..Default::default() });
-        let add = Some(Step::Add(Add { value, ..Default::default() }));
-        check!(QueuePush, queue::PushRequest: records = vec![MessageRecord::default()]);
-        check!(QueuePush, queue::PushRequest: duplicate_window_ms = Some(0), dead = true);
-        check!(QueueReceive, queue::ReceiveRequest: worker = "w".into());
-        check!(QueueReject, queue::RejectRequest: excused = true, error = "e".into(), dead = true);
-        check!(QueueWithdraw, queue::WithdrawRequest: unseen_after = Some(0));
-        check!(QueueCancel, queue::CancelRequest: id = String::new());
-        check!(QueueRetry, queue::RetryRequest: id = String::new());
-        check!(QueueTransfer, primitive::TransferRequest: step = add.clone());
-        check!(ListTransfer, primitive::TransferRequest: step = add);
-        check!(StreamFetch, stream::FetchRequest: worker = "w".into());
-        check!(StreamAcknowledge, stream::AcknowledgeRequest: error = "e".into());
-        check!(StreamReject, stream::RejectRequest: excused = true, error = "e".into());
-        check!(StreamWithdraw, stream::WithdrawRequest: unseen_after = Some(0), consumer = "c".into());
-    }
-
-    #[test]
-    fn controls_of_a_queue_require_level_5() {
-        use synod_proto::primitive::v1::{Create, Options};
-        use synod_proto::queue::v1 as queue;
-        let create = |options| {
-            let options = Some(Options { of_type: Some(OfType::Queue(options)) });
-            Operation::Create(Create { options, kind: PrimitiveKind::Queue.number(), ..Default::default() })
+    fn unknown_stage_of_a_move_is_not_logged() {
+        let advance = |stage| {
+            let advance = import_request::Advance { stage, ..Default::default() };
+            let step = Some(import_request::Step::Advance(advance));
+            Operation::KeyspaceImport(ImportRequest { import_id: 1, run: 1, step })
         };
-        let released = queue::Options { max_deliveries: 3, ..Default::default() };
-        for new in [
-            create(queue::Options { max_rate: Some(1), ..released }),
-            create(queue::Options { rate_period_ms: Some(1), ..released }),
-            create(queue::Options { dead_max_age_ms: Some(1), ..released }),
-            Operation::QueueSetPaused(Default::default()),
-            Operation::QueueAddWindows(Default::default()),
-        ] {
-            assert!(is_rejected(&new, 4) && !is_rejected(&new, 5), "{new:?}");
-        }
-        assert!(!is_rejected(&create(released), 4));
-    }
-
-    #[test]
-    fn moves_and_freezes_require_level_4_and_known_stages() {
-        use synod_proto::keyspace::v1::import_request::{Add, Advance, Commit, Step};
-        let import =
-            |run, step| Operation::KeyspaceImport(ImportRequest { import_id: 1, run, step: Some(step) });
-        for new in [
-            import(1, Step::Abort(Default::default())),
-            import(0, Step::Add(Add { through_revision: 2, ..Default::default() })),
-            import(0, Step::Commit(Commit { skip_revisions: true, ..Default::default() })),
-            import(0, Step::BeginMove(Default::default())),
-            import(0, Step::Resume(Default::default())),
-            import(0, Step::Advance(Default::default())),
-            import(0, Step::Remove(Default::default())),
-            import(0, Step::Compact(Default::default())),
-            import(0, Step::SkipRevisions(Default::default())),
-            Operation::KeyspaceFreeze(Default::default()),
-        ] {
-            assert!(is_rejected(&new, 3) && !is_rejected(&new, 4), "{new:?}");
-        }
-        assert!(!is_rejected(&import(0, Step::Commit(Commit::default())), 3));
-        assert!(is_rejected(&import(1, Step::Advance(Advance { stage: 99, ..Default::default() })), 4));
-    }
-
-    #[test]
-    fn separate_ttl_of_a_map_requires_level_5() {
-        for new in [
-            Operation::MapExpire(Default::default()),
-            Operation::MapPutKeepTtl(Default::default()),
-            Operation::MapUpdateKeepTtl(Default::default()),
-        ] {
-            assert!(is_rejected(&new, 4) && !is_rejected(&new, 5), "{new:?}");
-        }
+        assert!(is_rejected(&advance(99), 5) && !is_rejected(&advance(0), 5));
     }
 
     #[test]
@@ -518,19 +385,11 @@ mod tests {
     }
 
     #[test]
-    fn limit_of_applications_requires_level_5() {
-        let limits = synod_proto::types::v1::Limits { application_bytes: 1 << 20, ..Default::default() };
-        let proposal = Proposal { body: Some(Body::SetLimits(limits)), ..Proposal::default() };
-        let check = |level| Features::default().check_proposal(&proposal, None, FeatureLevel(level)).is_ok();
-        assert_eq!([4, 5].map(check), [false, true]);
-    }
-
-    #[test]
     fn unknown_cause_of_a_failure_is_not_logged() {
         let mut record = MessageRecord::default();
         record.last_failure.get_or_insert_default().cause = 99;
         let push = synod_proto::queue::v1::PushRequest { records: vec![record], ..Default::default() };
-        assert!(is_rejected(&Operation::QueuePush(push), 4));
+        assert!(is_rejected(&Operation::QueuePush(push), 5));
     }
 
     #[test]

@@ -351,7 +351,8 @@ impl History {
     /// # Errors
     /// [`Fault`] if the record cannot be read or does not follow the previous one.
     pub fn restore(&mut self, value: &[u8]) -> Result<(), Fault> {
-        let unreadable = || Fault("cannot read a stored change: unknown format or corrupt data".to_owned());
+        let unreadable =
+            || Fault::new("cannot read a stored change: unknown format or corrupt data".to_owned());
         let Some((&FORMAT, rest)) = value.split_first() else { return Err(unreadable()) };
         let (length, content) = rest.split_first_chunk::<4>().ok_or_else(unreadable)?;
         let key_bytes = u32::from_le_bytes(*length);
@@ -401,7 +402,8 @@ impl History {
     /// # Errors
     /// [`Fault`] if the record cannot be read.
     pub fn restore_dropped(&mut self, key: &[u8], value: &[u8]) -> Result<(), Fault> {
-        let unreadable = || Fault("cannot read a dropped change: unknown format or corrupt data".to_owned());
+        let unreadable =
+            || Fault::new("cannot read a dropped change: unknown format or corrupt data".to_owned());
         self.dropped.restore(key, value).ok_or_else(unreadable)
     }
 
@@ -418,7 +420,8 @@ impl History {
     /// # Errors
     /// [`Fault`] if the record cannot be read, or its change is missing.
     pub fn restore_payloads(&mut self, key: &[u8], value: &[u8]) -> Result<(), Fault> {
-        let unreadable = || Fault("cannot read stored payloads: unknown format or corrupt data".to_owned());
+        let unreadable =
+            || Fault::new("cannot read stored payloads: unknown format or corrupt data".to_owned());
         let ([session, number], []) = key.as_chunks::<8>() else { return Err(unreadable()) };
         let (session, number) = (SessionId(u64::from_be_bytes(*session)), u64::from_be_bytes(*number));
         let references = References::decode(value).ok_or_else(unreadable)?;

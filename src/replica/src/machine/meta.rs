@@ -10,7 +10,7 @@ use synod_proto::types::v1::Member;
 use synod_protocol::{Membership, SnapshotMetadata};
 use synod_storage::state::{Fault, KeyRange, StateRead, StateStore, Table};
 use synod_types::{
-    Error, ErrorCode, Feature, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, PartitionId,
+    Error, ErrorCode, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, PartitionId, PastFeature,
     Position, SlotTable, Term,
 };
 
@@ -43,12 +43,12 @@ pub(super) fn decode<M: Message + Default>(stored: &[u8], what: &str) -> Result<
         Some((&FORMAT, message)) => M::decode(message).ok(),
         _ => None,
     };
-    message.ok_or_else(|| Fault(format!("cannot read a stored {what}: unknown format or corrupt data")))
+    message.ok_or_else(|| Fault::new(format!("cannot read a stored {what}: unknown format or corrupt data")))
 }
 
 fn load<M: Message + Default>(store: &dyn StateRead, key: &[u8], what: &str) -> Result<M, Fault> {
     let stored = store.get(Table::Meta, key)?;
-    let stored = stored.ok_or_else(|| Fault(format!("the state has no {what}")))?;
+    let stored = stored.ok_or_else(|| Fault::new(format!("the state has no {what}")))?;
     decode(&stored, what)
 }
 
@@ -85,7 +85,7 @@ impl Configuration {
     pub(super) fn load(store: &dyn StateRead) -> Result<Self, Fault> {
         let stored: wire::Configuration = load(store, CONFIGURATION, "configuration")?;
         let slots = SlotTable::with_moves(stored.partitions, stored.slots, [])
-            .map_err(|error| Fault(format!("invalid stored configuration: {error}")))?;
+            .map_err(|error| Fault::new(format!("invalid stored configuration: {error}")))?;
         Ok(Self {
             group: stored.group,
             limits: Limits::from(&stored.limits.unwrap_or_default()),
@@ -218,7 +218,7 @@ impl Members {
     ) -> Result<(), Fault> {
         if !about.is_empty() {
             let member = Member::decode(about.clone())
-                .map_err(|error| Fault(format!("cannot read a membership entry: {error}")))?;
+                .map_err(|error| Fault::new(format!("cannot read a membership entry: {error}")))?;
             self.add(store, member)?;
         }
         let all = membership.all();
@@ -281,7 +281,7 @@ impl BootstrapConfiguration {
     pub fn write(&self, store: &mut dyn StateStore) -> Result<(), Fault> {
         let metadata = self.metadata();
         self.configuration.save(store)?;
-        if self.configuration.feature_level.has(Feature::Epochs) {
+        if !self.configuration.feature_level.replays_before(PastFeature::Epochs) {
             set_epoch(store, self.epoch())?;
         }
         let mut members = Members::default();

@@ -174,7 +174,7 @@ impl Machine {
         let position = context.applied.position;
         let history = if history.is_empty() { History::after(position) } else { history };
         if history.last() != position {
-            return Err(Error::from(Fault(format!(
+            return Err(Error::from(Fault::new(format!(
                 "the history ends at position {}, but the state is at {position}",
                 history.last()
             ))));
@@ -213,6 +213,12 @@ impl Machine {
     /// Whether the state is still that of release `cd5f0c6`, and cannot be queried. See [`migration`].
     pub const fn needs_migration(&self) -> bool {
         self.needs_migration
+    }
+
+    /// Whether clients can use this state. One below [`FeatureLevel::OLDEST_SERVED`] only replays entries, until a leader raises
+    /// its level.
+    pub const fn is_served(&self) -> bool {
+        self.context.configuration.feature_level.get() >= FeatureLevel::OLDEST_SERVED.get()
     }
 
     /// The configuration of the partition.
@@ -350,15 +356,10 @@ impl Machine {
     /// Turns this into the state of a partition whose only member is `member`, in a term after `term`.
     ///
     /// Indexes, positions, the term and the counters of primitives skip a gap, so that numbers from lost entries are never
-    /// used again. Watches cannot resume across the gap.
+    /// used again. Watches cannot resume across the gap. `now_ms` is the wall time, or 0.
     ///
     /// # Errors
     /// [`Fault`] if the store fails.
-    pub fn recover_as_single_member(&mut self, member: &Member, term: Term) -> Result<(), Fault> {
-        self.recover_at(member, term, 0)
-    }
-
-    /// As [`Machine::recover_as_single_member`], with the wall time, or 0.
     pub fn recover_at(&mut self, member: &Member, term: Term, now_ms: u64) -> Result<(), Fault> {
         let age_ms = self.age_ms(now_ms);
         let index = self.index_after_loss(now_ms);

@@ -9,7 +9,7 @@ use synod_proto::log::v1::BeginEpoch;
 use synod_proto::map::v1::Transaction;
 use synod_protocol::{EntryKind, Membership};
 use synod_storage::state::{Fault, StateHash};
-use synod_types::{Error, ErrorCode, Feature, Index, LogTime, Position, SessionId};
+use synod_types::{Error, ErrorCode, Index, LogTime, PastFeature, Position, SessionId};
 
 use super::{Applied, BootstrapConfiguration, Configuration, Effects, History, Machine, chosen_sessions};
 
@@ -28,7 +28,7 @@ pub struct AppliedEntry {
     pub state_hash: StateHash,
 }
 
-/// From feature level 3 on, the numbers of a group that is restored at this time begin at least here.
+/// The numbers of a group that is restored at this time begin at least here.
 pub const fn number_by_clock(now: LogTime) -> u64 {
     now.get().saturating_mul(NUMBERS_PER_MS).saturating_add(GAP)
 }
@@ -117,10 +117,7 @@ impl Machine {
         );
         Err(Error::new(ErrorCode::Invalid, message))
     }
-}
 
-/// Internal methods.
-impl Machine {
     /// As [`Self::start_new_group`], also for a group with a multiple of the partitions. This must be the state of the new
     /// partition's number modulo the old count. `committed` has the transactions that other partitions have decided so.
     pub fn start_as_share(
@@ -136,12 +133,11 @@ impl Machine {
         }
         let (now, old_start) =
             (bootstrap.configuration.bootstrapped_at, self.configuration().bootstrapped_at);
-        let level = self
-            .configuration()
-            .feature_level
-            .max(Feature::NumberFloor.level().min(self.features.supported()));
+        let level = self.configuration().feature_level.max(PastFeature::NumberFloor.level());
         let (requested, age_ms) = (bootstrap.configuration.feature_level, self.age_ms(now.get()));
-        let feature_level = if requested.has(Feature::Epochs) { level.max(requested) } else { level };
+        // A bootstrap configuration without epochs selects the old numbering. The first leader raises the level afterward.
+        let feature_level =
+            if requested.replays_before(PastFeature::Epochs) { level } else { level.max(requested) };
         self.context.configuration =
             Configuration { feature_level, placement, ..bootstrap.configuration.clone() };
         let applied = &mut self.context.applied;
@@ -151,14 +147,15 @@ impl Machine {
         }
         let highest = highest.max(applied.index.get()).max(applied.position.get());
         let clock = now.get().saturating_mul(NUMBERS_PER_MS);
-        let (floor, gap) = if level.has(Feature::NumbersByClock) && highest < number_by_clock(now) {
-            // A gap for each generation would put the restore of a restore above a later restore of the original.
-            (number_by_clock(now), 1)
-        } else {
-            // The old group is ahead of the clock. A later restore must still start above this one.
-            let since_start = now.get().saturating_sub(old_start.get()).saturating_mul(NUMBERS_PER_MS);
-            (highest.saturating_add(since_start).max(clock), GAP)
-        };
+        let (floor, gap) =
+            if !level.replays_before(PastFeature::NumbersByClock) && highest < number_by_clock(now) {
+                // A gap for each generation would put the restore of a restore above a later restore of the original.
+                (number_by_clock(now), 1)
+            } else {
+                // The old group is ahead of the clock. A later restore must still start above this one.
+                let since_start = now.get().saturating_sub(old_start.get()).saturating_mul(NUMBERS_PER_MS);
+                (highest.saturating_add(since_start).max(clock), GAP)
+            };
         (applied.index, applied.position) =
             (Index(floor.saturating_add(gap)), Position(floor.saturating_add(gap)));
         self.history = History::after(applied.position);

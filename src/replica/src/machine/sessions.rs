@@ -243,7 +243,7 @@ pub(super) fn outcome_of(kept: &ResultRecord) -> Result<Outcome, Fault> {
         }
         Some(StoredOutcome::InProgress(_)) => return Ok(Outcome::in_progress(Index(kept.index))),
         None => {
-            return Err(Fault("cannot read a stored result: unknown format or corrupt data".to_owned()));
+            return Err(Fault::new("cannot read a stored result: unknown format or corrupt data".to_owned()));
         }
     };
     Ok(Outcome { index: Index(kept.index), result, is_final: true })
@@ -260,7 +260,7 @@ pub(super) fn timeouts(store: &dyn StateRead) -> Result<Vec<(SessionId, u64)>, F
     let read = |pair: Result<(Blob, Blob), Fault>| {
         let (key, stored) = pair?;
         let id: [u8; 8] =
-            (*key).try_into().map_err(|_| Fault("a stored session has a corrupt key".to_owned()))?;
+            (*key).try_into().map_err(|_| Fault::new("a stored session has a corrupt key".to_owned()))?;
         let record: SessionRecord = decode(&stored, "session")?;
         Ok((SessionId(u64::from_be_bytes(id)), record.timeout_ms))
     };

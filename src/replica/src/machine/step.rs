@@ -114,7 +114,7 @@ impl Machine {
         &self,
         proposal: &Proposal,
         command: Option<&Command>,
-        lost: &BTreeMap<String, (PieceId, String)>,
+        lost: &BTreeMap<Fault, (PieceId, String)>,
     ) -> Result<(), Fault> {
         let Some(command) = command else { return Ok(()) };
         if !self.store.files().is_some_and(FileTables::has_files) {
@@ -126,7 +126,7 @@ impl Machine {
         let loss = needed.and_then(|needed| lost.iter().find(|(_, (id, _))| id == needed));
         match loss.map_or_else(
             || primitives::read_ahead(store, environment, command),
-            |(fault, _)| Err(Fault(fault.clone())),
+            |(fault, _)| Err(fault.clone()),
         ) {
             Err(fault) if !self.has_result_of(proposal)? => Err(fault),
             _ => Ok(()),

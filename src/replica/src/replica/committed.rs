@@ -11,6 +11,7 @@ use synod_types::{Error, ErrorCode, LogIndex, Monotonic};
 use crate::event::Effect;
 use crate::machine::{History, Machine, Outcome, Step, Wait};
 use crate::replica::Replica;
+use crate::replica::upgrade::raise_entry;
 use crate::snapshots::replayed::Replayed;
 use crate::writes::answers::Unread;
 use crate::writes::proposals::Waiter;
@@ -92,14 +93,14 @@ impl Replica {
         let received = std::mem::take(&mut self.received)
             .into_iter()
             .find(|received| received.offered.as_ref().is_some_and(is_accepted))
-            .ok_or_else(|| Fault("the protocol accepted a snapshot that was not received".into()))?;
+            .ok_or_else(|| Fault::new("the protocol accepted a snapshot that was not received".into()))?;
         let machine = Machine::load(received.store, received.history, self.options.features)?;
         let applied = machine.applied();
         if (applied.log_index, applied.term) != (metadata.index, metadata.term) {
             let (found, offered) = (applied.log_index, metadata.index);
             let message =
                 format!("the snapshot was announced at entry {offered}, but its state is at entry {found}");
-            return Err(Fault(message).into());
+            return Err(Fault::new(message).into());
         }
         self.machine.neighbors = std::mem::replace(&mut self.machine, machine).neighbors;
         self.repairs.blocked = None;
@@ -115,13 +116,17 @@ impl Replica {
     fn apply(&mut self, entry: &synod_protocol::Entry) -> Result<Result<(), Fault>, Error> {
         match entry.kind {
             EntryKind::Membership => {
-                let (membership, about) =
-                    self.protocol.apply_membership(entry).map_err(|rejected| Fault(rejected.to_string()))?;
+                let (membership, about) = self
+                    .protocol
+                    .apply_membership(entry)
+                    .map_err(|rejected| Fault::new(rejected.to_string()))?;
                 self.machine.apply_membership(entry, membership, &about)?;
                 self.record(entry, &about, Vec::new());
                 self.effects.push(Effect::Members(self.machine.members().iter().cloned().collect()));
             }
             EntryKind::Normal => {
+                // The first entry of a leader is empty. Neither it nor the raise has a timestamp.
+                let is_raise = !self.machine.is_served() && entry.data == raise_entry();
                 let Step { mut effects, mut waits, completed } = match self.machine.step(entry)? {
                     Ok(step) => step,
                     Err(fault) => return Ok(Err(fault)),
@@ -131,9 +136,8 @@ impl Replica {
                     self.watches.rebase();
                     self.snapshots.request();
                 }
-                // Set this even if log time did not advance: a TTL that starts with this entry counts from now. The
-                // first entry of a leader is empty and has no timestamp.
-                if !entry.data.is_empty() {
+                // Set this even if log time did not advance: a TTL that starts with this entry counts from now.
+                if !entry.data.is_empty() && !is_raise {
                     self.last_timestamp = (self.machine.applied().time, self.clock.now());
                 }
                 if let Some(leading) = &mut self.leading {

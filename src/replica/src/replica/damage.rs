@@ -38,7 +38,7 @@ pub(super) struct Repairs {
     /// The snapshot that the leader has sent in place of the blocked entry.
     pub(super) replacement: Option<ReceivedSnapshot>,
     /// The pieces of which no member has a copy, and their names, by the fault of their reads.
-    pub(super) lost: BTreeMap<String, (PieceId, String)>,
+    pub(super) lost: BTreeMap<Fault, (PieceId, String)>,
     /// Whether lost pieces were discarded outside of the log since the last entry.
     pub(super) has_diverged_from_log: bool,
     /// The number of damaged pieces that the last round has left.
@@ -48,7 +48,7 @@ pub(super) struct Repairs {
 impl Repairs {
     /// The error for a request that needs a lost piece, if a fault is of one.
     pub(super) fn loss(&self, fault: &Fault) -> Option<Error> {
-        let (_, name) = self.lost.get(&fault.0)?;
+        let (_, name) = self.lost.get(fault)?;
         Some(Reason::DataLost.error(format!(
             "{name} is lost: no replica has an intact copy; restore a backup, or give it up with `synod member discard-lost`"
         )))
@@ -117,7 +117,7 @@ impl Replica {
         let mut known = std::mem::take(&mut self.repairs.lost);
         let (mut faults, mut new) = (Vec::new(), Vec::new());
         for piece in &report.unrepaired {
-            let Fault(fault) = piece.damage();
+            let fault = piece.damage();
             if let Some(lost) = known.remove(&fault) {
                 self.repairs.lost.insert(fault, lost);
             } else if is_final {
@@ -277,7 +277,9 @@ impl Replica {
         };
         for entry in self.deferred.drain(..=last) {
             if entry.kind == EntryKind::Membership {
-                self.protocol.apply_membership(&entry).map_err(|rejected| Fault(rejected.to_string()))?;
+                self.protocol
+                    .apply_membership(&entry)
+                    .map_err(|rejected| Fault::new(rejected.to_string()))?;
             }
             self.protocol.applied(entry.index);
         }

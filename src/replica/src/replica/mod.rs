@@ -7,6 +7,7 @@ mod fitness;
 mod placement;
 mod requests;
 mod space;
+pub(crate) mod upgrade;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -20,7 +21,7 @@ use synod_storage::state::{Fault, StateHash};
 use synod_types::space::Space;
 use synod_types::{
     Error, ErrorCode, EtcdPermission, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, Monotonic,
-    PrimitiveId,
+    PrimitiveId, Term,
 };
 
 use crate::access::Callers;
@@ -67,6 +68,8 @@ pub struct Replica {
     replies: Replies,
     watches: Watches,
     leading: Option<Leading>,
+    /// The last entry that this replica has proposed for an [upgrade].
+    upgrade_entry: Option<(Term, LogIndex)>,
     /// How recently and how often clients have read the keys of caches. A leader selects the entries to evict by it.
     uses: Uses,
     snapshots: Snapshots,
@@ -164,6 +167,7 @@ impl Replica {
             replies: Replies::new(options.client_reply_bytes_max, options.reply_bytes_max),
             watches: Watches::new(machine.history().last(), options.events_in_flight_bytes_max),
             leading: None,
+            upgrade_entry: None,
             uses: Uses::default(),
             snapshots: Snapshots::new(now, snapshot, snapshot_bytes),
             requests: AdminRequests::default(),
@@ -570,7 +574,7 @@ impl Replica {
         self.effects.push(Effect::Role { role, term, leader });
     }
 
-    /// Starts to lead once all earlier committed entries are applied, then does all work that is due.
+    /// Starts to lead once all earlier committed entries are applied and the level is served, then does all work that is due.
     fn lead(&mut self) -> Result<(), Fault> {
         let Leadership { role, term, .. } = self.protocol.leadership();
         if role != Role::Leader || !self.protocol.is_settled_leader() {
@@ -581,8 +585,8 @@ impl Replica {
             Some(leading) if leading.term == term => leading,
             // An entry of this term is committed, but might not be applied yet.
             _ if self.machine.applied().term != term => return Ok(()),
-            _ if self.machine.needs_migration() => {
-                self.propose_migration();
+            _ if !self.machine.is_served() => {
+                self.propose_upgrade(term);
                 return Ok(());
             }
             other => other.insert(Leading::start(term, &self.machine, self.last_timestamp, now, active)?),
@@ -593,13 +597,6 @@ impl Replica {
         leading.queue_due(now, active, &self.machine, &self.uses, &mut self.proposals)?;
         self.propose();
         Ok(())
-    }
-
-    /// Proposes the entry of the migration, unless an entry is in flight. After a rejection, the next flush tries again.
-    fn propose_migration(&mut self) {
-        if self.protocol.status().last_index == self.machine.applied().log_index {
-            let _ = self.protocol.propose(crate::machine::migration::ENTRY.into());
-        }
     }
 
     /// Proposes the queued writes. Without any, proposes an empty batch if a timer is due, the leader change must be
@@ -629,7 +626,7 @@ impl Replica {
                 self.now,
                 &self.options,
                 |client| self.replies.is_connected(client),
-                |proposal| space::shorten(proposal, space, &self.machine),
+                |proposal| space::shorten(proposal, space),
             );
             let bytes = batch.len();
             match self.protocol.propose(batch) {

@@ -12,7 +12,9 @@ use synod_proto::types::v1::{ChosenSession, Error as WireError, LeaderHint};
 use synod_proto::{REQUEST_PARTS_MAX, decode_request};
 use synod_protocol::{Leadership, Role};
 use synod_storage::state::Fault;
-use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, PrimitiveKind, Reason, SessionId, Term};
+use synod_types::{
+    Error, ErrorCode, FeatureLevel, Index, Position, PrimitiveId, PrimitiveKind, Reason, SessionId, Term,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::event::{ClientId, Effect, Options, Tag};
@@ -386,6 +388,10 @@ impl Replica {
 
     /// Serves reads until this flush has done its work. Applications whose reads were postponed take turns.
     pub(super) fn serve_reads(&mut self) -> Result<(), Fault> {
+        if !self.machine.is_served() {
+            // The reads wait for the raise of the feature level.
+            return Ok(());
+        }
         let (start, max) = (self.machine.meter().total(), self.options.step_work_max);
         let has_work_left = |replica: &Self| replica.machine.meter().since(start) < max;
         let mut turns = self.reads.turns();
@@ -429,6 +435,12 @@ impl Replica {
         for (seen, Waiting { client, tag, .. }) in self.reads.take_overdue() {
             let message = if self.fitness.is_replaying(self.machine.applied().log_index) {
                 "this replica replays its log after a start: try another replica".to_owned()
+            } else if !self.machine.is_served() {
+                format!(
+                    "this replica serves no reads until its partition has feature level {}: try the leader, and update Synod \
+                     on all replicas",
+                    FeatureLevel::OLDEST_SERVED
+                )
             } else {
                 format!(
                     "the read waits for command {seen}, but this replica is at command {applied}: try another replica, \

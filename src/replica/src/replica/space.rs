@@ -9,7 +9,7 @@ use synod_proto::primitive::v1::Command;
 use synod_storage::LogSpace;
 use synod_storage::state::{Fault, FileTables};
 use synod_types::space::{Allowance, Claim, Space};
-use synod_types::{Error, Feature, MemberId, Reason};
+use synod_types::{Error, MemberId, Reason};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::machine::Machine;
@@ -22,23 +22,19 @@ const SMALL_COMMAND_BYTES: usize = 256;
 /// The time between two entries that only remove unused chunks.
 const CHUNKS_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);
 
-fn volume_use(proposal: &Proposal, machine: &Machine) -> VolumeUse {
-    let command = match &proposal.body {
-        Some(Body::Command(encoded)) if machine.configuration().feature_level.has(Feature::VolumeGuard) => {
-            Command::decode(encoded.clone()).ok()
-        }
-        _ => None,
-    };
+fn volume_use(proposal: &Proposal) -> VolumeUse {
+    let Some(Body::Command(encoded)) = &proposal.body else { return VolumeUse::None };
+    let command = Command::decode(encoded.clone()).ok();
     command.and_then(|it| it.operation).as_ref().map_or(VolumeUse::None, primitives::volume_use)
 }
 
 /// Replaces a large command by its hash if the volume is full. It is still logged, because it might repeat a request that was
 /// executed, and because only a stored rejection is final.
-pub(super) fn shorten(proposal: &mut Proposal, space: Space, machine: &Machine) {
+pub(super) fn shorten(proposal: &mut Proposal, space: Space) {
     if let Some(Body::Command(encoded)) = &proposal.body
         && space >= Space::Full
         && encoded.len() > SMALL_COMMAND_BYTES
-        && volume_use(proposal, machine) == VolumeUse::Data
+        && volume_use(proposal) == VolumeUse::Data
     {
         proposal.body = Some(Body::RejectedCommand(xxh3_64(encoded)));
     }
@@ -46,9 +42,7 @@ pub(super) fn shorten(proposal: &mut Proposal, space: Space, machine: &Machine) 
 
 /// How much of the limit of the state the next entry leaves to other partitions.
 pub(super) fn neighbor_bytes(machine: &Machine) -> u64 {
-    let configuration = machine.configuration();
-    let is_shared = configuration.feature_level.has(Feature::SharedStateLimit);
-    if is_shared { machine.neighbors.claim(configuration.limits.state_bytes) } else { 0 }
+    machine.neighbors.claim(machine.configuration().limits.state_bytes)
 }
 
 impl Input {
@@ -105,13 +99,13 @@ impl Replica {
     /// Rejects a command without logging it, if rejections and the locks of etcd clients have used up their part of the reserve.
     pub(super) fn check_space(&self, proposal: &Proposal) -> Result<(), Error> {
         let is_rejected = match self.snapshots.space(&self.options, &self.machine) {
-            Space::Exhausted => match volume_use(proposal, &self.machine) {
+            Space::Exhausted => match volume_use(proposal) {
                 VolumeUse::None => false,
                 VolumeUse::History => true,
                 VolumeUse::Data => !self.snapshots.volume.is_in_grace(self.now),
             },
             _ if self.snapshots.are_only_others_full(&self.options, &self.machine) => {
-                volume_use(proposal, &self.machine) == VolumeUse::History
+                volume_use(proposal) == VolumeUse::History
             }
             _ => false,
         };
@@ -130,8 +124,7 @@ impl Replica {
         self.snapshots.volume.observe(space, self.now);
         if space >= Space::Full && self.snapshots.volume.is_in_grace(self.now) {
             let must_wait = |proposal: &Proposal| {
-                volume_use(proposal, machine) == VolumeUse::Data
-                    && !machine.has_result_of(proposal).unwrap_or(false)
+                volume_use(proposal) == VolumeUse::Data && !machine.has_result_of(proposal).unwrap_or(false)
             };
             for waiter in self.proposals.remove_queued(must_wait) {
                 let message = "the volume is full, unless a snapshot frees space: try again";
@@ -147,8 +140,7 @@ impl Replica {
             return false;
         }
         self.snapshots.volume.next_chunks = self.now + CHUNKS_PAUSE;
-        self.machine.configuration().feature_level.has(Feature::ChunksOnFullVolume)
-            && primitives::has_unused_chunks(self.machine.store())
+        primitives::has_unused_chunks(self.machine.store())
     }
 
     /// Moves the values out of one sparse file, if that is due. Later snapshots then remove the file.

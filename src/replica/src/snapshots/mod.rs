@@ -10,7 +10,7 @@ use std::time::Duration;
 use synod_protocol::{Protocol, SnapshotMetadata};
 use synod_storage::state::FileTables;
 use synod_types::space::{Claim, Space, log_reserve_bytes};
-use synod_types::{Error, ErrorCode, Feature, LogIndex, Monotonic};
+use synod_types::{Error, ErrorCode, LogIndex, Monotonic};
 
 use self::volume::Volume;
 use crate::Effect;
@@ -123,12 +123,9 @@ impl Snapshots {
             + log_reserve_bytes(options.snapshot_log_bytes)
     }
 
-    /// The free space and the reserve. `None` if the former is unknown, and at the first feature level.
+    /// The free space and the reserve. `None` if the former is unknown.
     fn free_and_reserve(&self, options: &Options, machine: &Machine) -> Option<(u64, u64)> {
-        let free = self
-            .volume
-            .free_bytes()
-            .filter(|_| machine.configuration().feature_level.has(Feature::VolumeReserve))?;
+        let free = self.volume.free_bytes()?;
         Some((free, self.reserve_bytes(options, machine)))
     }
 
@@ -139,18 +136,13 @@ impl Snapshots {
 
     /// How urgently this replica must free space, for itself or for another one of its node.
     pub(crate) fn shortage(&self, options: &Options, machine: &Machine) -> Space {
-        self.space(options, machine).max(self.node_space(machine))
-    }
-
-    fn node_space(&self, machine: &Machine) -> Space {
-        let has_guard = machine.configuration().feature_level.has(Feature::VolumeReserve);
-        if has_guard { self.volume.node_space } else { Space::Ample }
+        self.space(options, machine).max(self.volume.node_space)
     }
 
     /// Whether a node needs what a snapshot would free: segments of the log, or the space of a state that has shrunk.
     fn helps_node(&self, now: Monotonic, machine: &Machine, least_bytes: u64) -> bool {
         // Until the volume is full, only waste is worth a snapshot.
-        let (log_bytes, state_bytes) = match self.node_space(machine) {
+        let (log_bytes, state_bytes) = match self.volume.node_space {
             Space::Ample => return false,
             Space::Short => (2 * self.bytes_since, 2 * volume::snapshot_bytes(machine)),
             Space::Full | Space::Exhausted => (0, volume::snapshot_bytes(machine)),
@@ -168,9 +160,7 @@ impl Snapshots {
         machine: &Machine,
         proposed_bytes: usize,
     ) -> Space {
-        let has_guard = machine.configuration().feature_level.has(Feature::VolumeReserve);
-        let others =
-            if has_guard && self.volume.are_others_full(machine) { Space::Full } else { Space::Ample };
+        let others = if self.volume.are_others_full(machine) { Space::Full } else { Space::Ample };
         self.space_after(options, machine, 2 * proposed_bytes as u64).max(others)
     }
 

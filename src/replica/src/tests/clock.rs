@@ -172,7 +172,7 @@ fn only_the_unused_keyspace_for_etcd_starts_at_the_clock() {
         ..Options::default()
     };
     for (level, is_provisional, is_by_clock) in
-        [(6, true, true), (5, true, false), (4, false, true), (3, false, false)]
+        [(6, true, true), (5, true, false), (5, false, true), (1, false, true)]
     {
         let mut partition = Volume::new(level).start_with(START_MS, options(is_provisional));
         assert_eq!(partition.next_revision("etcd") > 1 << 32, is_by_clock, "level {level}");

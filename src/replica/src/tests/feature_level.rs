@@ -13,15 +13,14 @@ use synod_protocol::{Entry, EntryKind};
 use synod_types::{Error, LogIndex, Term};
 
 use super::*;
-use crate::FIRST_LEVEL;
 
 const NEXT_LEVEL: FeatureLevel = FeatureLevel::LATEST;
 
-/// A partition at the first level.
-pub(super) fn partition(features: Features) -> Partition {
+/// A partition at the oldest level that is served.
+fn partition(features: Features) -> Partition {
     let (metadata, options) =
         (bootstrap_configuration(Limits::default()).metadata(), Options { features, ..Options::default() });
-    Partition::start(store(FIRST_LEVEL), History::default(), metadata, options)
+    Partition::start(store(FeatureLevel::OLDEST_SERVED), History::default(), metadata, options)
 }
 
 fn decrement() -> Operation {
@@ -92,7 +91,7 @@ fn commands_of_next_level_are_accepted_after_it_was_raised() {
     partition.input(Input::Admin(2, Admin::RaiseFeatureLevel(NEXT_LEVEL)));
     assert!(partition.admin_replies[&2].is_ok());
     partition.propose(0, 0, 0, counter, decrement()).unwrap();
-    partition.input(Input::Admin(3, Admin::RaiseFeatureLevel(FIRST_LEVEL)));
+    partition.input(Input::Admin(3, Admin::RaiseFeatureLevel(FeatureLevel::OLDEST_SERVED)));
     assert_eq!(partition.replica.status().feature_level, NEXT_LEVEL, "the level never becomes lower");
     assert_eq!(partition.count(counter), Ok(0));
 }
@@ -105,7 +104,7 @@ fn replica_stops_at_entry_that_it_does_not_know() {
         Body::Command(with_unknown_field(increment())),
         Body::RaiseFeatureLevel(raise),
     ] {
-        let mut machine = machine(Features::simulated(false), FIRST_LEVEL).unwrap();
+        let mut machine = machine(Features::simulated(false), FeatureLevel::OLDEST_SERVED).unwrap();
         let before = machine.state_hash();
         let error = machine.apply(&entry(body)).unwrap_err();
         assert_eq!(error.code(), ErrorCode::NotSupported, "{error}");
@@ -114,7 +113,7 @@ fn replica_stops_at_entry_that_it_does_not_know() {
     }
     let mut unknown_proposal = entry(Body::Command(command(PrimitiveId(1), increment())));
     unknown_proposal.data = [&unknown_proposal.data[..], &[0xf8, 0xf0, 0x04, 1]].concat().into();
-    let mut machine = machine(Features::default(), FIRST_LEVEL).unwrap();
+    let mut machine = machine(Features::default(), FeatureLevel::OLDEST_SERVED).unwrap();
     assert_eq!(machine.apply(&unknown_proposal).unwrap_err().code(), ErrorCode::NotSupported);
 }
 
@@ -158,15 +157,4 @@ fn bug_unknown_enum_values_in_options_are_not_logged() {
         assert_eq!(partition.propose(0, 0, 0, PrimitiveId(1), unknown), Err(ErrorCode::NotSupported));
     }
     assert_eq!(partition.replica.machine().applied(), before);
-}
-
-#[test]
-fn swap_requires_level_4() {
-    let mut partition = partition(Features::default());
-    let swap = synod_protocol::Swap { learner: MemberId(8), voter: MemberId(9) };
-    for (level, expected) in [(3, ErrorCode::NotSupported), (4, ErrorCode::Conflict)] {
-        partition.input(Input::Admin(1, Admin::RaiseFeatureLevel(FeatureLevel(level))));
-        partition.input(Input::Swap(2, swap));
-        assert_eq!(partition.admin_replies[&2], Err(expected));
-    }
 }

@@ -11,7 +11,7 @@ use crate::wire::{message_from_wire, message_to_wire};
 const PRE_VOTE: u32 = 17;
 const VOTE: u32 = 5;
 const HEARTBEAT: u32 = 8;
-const APPEND: u32 = 3;
+pub(super) const APPEND: u32 = 3;
 const TAKE_OVER: u32 = 14;
 
 /// The kind of the reply to a request kind.
@@ -39,7 +39,12 @@ fn term_of(message: Message, kind: u32) -> Option<u64> {
 
 /// One member of a group of three.
 pub(super) fn one_of_three() -> Replica {
+    one_of_three_at(FeatureLevel::LATEST)
+}
+
+pub(super) fn one_of_three_at(level: FeatureLevel) -> Replica {
     let mut bootstrap_configuration = bootstrap_configuration(Limits::default());
+    bootstrap_configuration.configuration.feature_level = level;
     bootstrap_configuration.members.extend([2, 3].map(|id| Member { id, ..Member::default() }));
     let mut store = MemoryStore::default();
     bootstrap_configuration.write(&mut store).unwrap();
@@ -268,9 +273,10 @@ fn first_stamp(replica: &mut Replica) -> u64 {
                 _ => continue,
             };
             let Some(peer::message::Body::Raft(sent)) = sent else { continue };
-            let stamped = sent.entries.iter().find(|entry| !entry.data.is_empty());
-            if let Some(entry) = stamped {
-                return Batch::decode(entry.data.clone()).unwrap().time_ms;
+            let mut stamps =
+                sent.entries.iter().map(|entry| Batch::decode(entry.data.clone()).unwrap().time_ms);
+            if let Some(stamp) = stamps.find(|stamp| *stamp != 0) {
+                return stamp;
             }
             let index = sent.index + sent.entries.len() as u64;
             let (kind, term) = (reply_to(sent.kind), sent.term);
@@ -290,8 +296,8 @@ fn first_stamp(replica: &mut Replica) -> u64 {
 /// Runs a follower under a leader for 40 seconds. At each time in `entries_at` it applies an entry, always with the
 /// same timestamp. Then it becomes leader. Returns how far its log time is ahead of that timestamp, and the time
 /// passed.
-fn log_time_after_election(entries_at: &[Duration]) -> (u64, Duration) {
-    let mut replica = one_of_three();
+fn log_time_after_election(level: FeatureLevel, entries_at: &[Duration]) -> (u64, Duration) {
+    let mut replica = one_of_three_at(level);
     let (began, stamp) = (replica.now(), 5_000_000);
     let data: Bytes = Batch { time_ms: stamp, ..Batch::default() }.encode_to_vec().into();
     let mut leader =
@@ -324,17 +330,18 @@ fn log_time_after_election(entries_at: &[Duration]) -> (u64, Duration) {
 /// time, so each new leader would otherwise restart every TTL.
 #[test]
 fn bug_leader_change_does_not_restart_ttls() {
-    let (log_time_after_election, elapsed) = log_time_after_election(&[ms(0)]);
-    assert!(
-        (elapsed - ms(200)..=elapsed).contains(&ms(log_time_after_election)),
-        "{log_time_after_election} ms of {elapsed:?}"
-    );
+    // At the first level, the new leader begins with the raise.
+    for level in [FeatureLevel::FIRST, FeatureLevel::LATEST] {
+        let (advance_ms, elapsed) = log_time_after_election(level, &[ms(0)]);
+        assert!((elapsed - ms(200)..=elapsed).contains(&ms(advance_ms)), "{advance_ms} ms of {elapsed:?}");
+    }
 }
 
 /// A delayed leader can assign the same timestamp again. TTLs that start with the later entry count from then.
 #[test]
 fn bug_repeated_timestamp_counts_from_its_last_entry() {
-    let (log_time_after_election, elapsed) = log_time_after_election(&[ms(0), ms(20_000)]);
+    let (log_time_after_election, elapsed) =
+        log_time_after_election(FeatureLevel::LATEST, &[ms(0), ms(20_000)]);
     let since = elapsed - ms(20_000);
     assert!(
         (since - ms(200)..=since).contains(&ms(log_time_after_election)),

@@ -19,6 +19,7 @@ mod sessions;
 mod snapshots;
 mod state_check;
 mod transactions;
+mod upgrade;
 mod volume;
 mod wall_time;
 mod watches;
@@ -134,10 +135,17 @@ impl Partition {
         let start = Start { snapshot: snapshot.clone(), ..Start::default() };
         let protocol = Raft::new(now, MEMBER, raft, start).unwrap();
         let machine = Machine::load(store, history, options.features).unwrap();
-        let replica = Replica::new(now, MEMBER, options, Box::new(protocol), machine, snapshot, 0);
-        let mut partition = Self {
+        let mut partition =
+            Self::of(Replica::new(now, MEMBER, options, Box::new(protocol), machine, snapshot, 0));
+        partition.run_until_leading();
+        partition
+    }
+
+    /// Drives a replica that has not been flushed yet.
+    fn of(replica: Replica) -> Self {
+        Self {
+            now: replica.now(),
             replica,
-            now,
             writes: Vec::new(),
             disk_works: true,
             replies: BTreeMap::new(),
@@ -151,12 +159,15 @@ impl Partition {
             admin_replies: BTreeMap::new(),
             failed: None,
             last_tag: 0,
-        };
-        while !partition.replica.is_leading() {
-            assert!(partition.now.since(now) < ms(5_000), "a single member elects itself");
-            partition.run(ms(1));
         }
-        partition
+    }
+
+    fn run_until_leading(&mut self) {
+        let start = self.now;
+        while !self.replica.is_leading() {
+            assert!(self.now.since(start) < ms(5_000), "a single member elects itself");
+            self.run(ms(1));
+        }
     }
 
     /// Advances time and calls the replica at its deadlines, as the driver of a real process does.

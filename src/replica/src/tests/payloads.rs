@@ -8,6 +8,7 @@ use synod_proto::stream::v1 as stream;
 use synod_storage::disk::{Disk as _, DiskErrorKind, Operation as DiskOperation, SimDisk};
 use synod_storage::state::{ChunkDir, FileThresholds, KeyRange};
 
+use super::upgrade::OldLog;
 use super::*;
 
 const MESSAGES: u8 = 8;
@@ -22,23 +23,22 @@ fn partition() -> (Partition, SimDisk, [PrimitiveId; 2]) {
     partition_at(FeatureLevel::LATEST)
 }
 
+/// As [`partition`], with data that was written at this level.
 fn partition_at(level: FeatureLevel) -> (Partition, SimDisk, [PrimitiveId; 2]) {
-    let (disk, mut configuration) = (SimDisk::new(1), bootstrap_configuration(Limits::default()));
-    configuration.configuration.feature_level = level;
+    let disk = SimDisk::new(1);
     let dir = ChunkDir::new(Arc::new(disk.clone()), "/chunks".into(), FileThresholds::SMALLEST);
-    let mut store = MemoryStore::with_chunks_in(dir);
-    configuration.write(&mut store).unwrap();
-    let mut partition =
-        Partition::start(Box::new(store), History::default(), configuration.metadata(), Options::default());
-    let ids = [partition.create(PrimitiveKind::Stream, "s"), partition.create(PrimitiveKind::Queue, "q")];
-    partition.propose(0, 0, 0, ids[0], create_consumer("c", Vec::new())).unwrap();
+    let mut log = OldLog::in_store(MemoryStore::with_chunks_in(dir), level);
+    let ids = [log.create(PrimitiveKind::Stream, "s"), log.create(PrimitiveKind::Queue, "q")];
+    log.execute(ids[0], create_consumer("c", Vec::new()));
     for payload in (0..MESSAGES).map(payload) {
         let push = queue::PushRequest { values: vec![payload.clone()], ..Default::default() };
         let messages = vec![stream::NewMessage { subject: "a".into(), payload, ..Default::default() }];
         let publish = stream::PublishRequest { messages, ..Default::default() };
-        partition.propose(0, 0, 0, ids[0], Operation::StreamPublish(publish)).unwrap();
-        partition.propose(0, 0, 0, ids[1], Operation::QueuePush(push)).unwrap();
+        log.execute(ids[0], Operation::StreamPublish(publish));
+        log.execute(ids[1], Operation::QueuePush(push));
     }
+    let mut partition = log.start();
+    partition.run_until_leading();
     (partition, disk, ids)
 }
 

@@ -218,12 +218,3 @@ fn reserve_follows_a_snapshot_that_is_larger_than_its_counted_size() {
     partition.input(Input::SnapshotSaved(job.metadata, Ok(before - 2 * SNAPSHOT_LOG_BYTES + 100)));
     assert_eq!(partition.replica.reserve_bytes(), before + 100);
 }
-
-/// Release `2179b389` stops at an entry with a field that it does not know.
-#[test]
-fn first_feature_level_does_not_log_a_full_volume() {
-    let mut partition = feature_level::partition(Features::default());
-    let orders = partition.create(PrimitiveKind::Stream, "orders");
-    partition.report(Input::FreeBytes(0));
-    partition.propose(0, 0, 0, orders, publish(100)).unwrap();
-}

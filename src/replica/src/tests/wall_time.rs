@@ -147,10 +147,3 @@ fn leader_ignores_its_clock_if_another_member_disagrees() {
     partition.set_wall_clock(START_MS + 100_000 * HOUR_MS);
     assert_eq!(partition.entries_and_hours(), (2, 0));
 }
-
-#[test]
-fn first_level_has_no_wall_time_in_its_log() {
-    let mut partition = super::feature_level::partition(Features::default());
-    partition.set_wall_clock(START_MS);
-    assert_eq!(partition.replica.machine().applied().wall_offset_ms, None);
-}

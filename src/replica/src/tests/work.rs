@@ -3,16 +3,8 @@
 use synod_primitives::Meter;
 use synod_proto::etcd::etcdserverpb as etcd;
 use synod_proto::keyspace::v1 as keyspace;
-use synod_types::FeatureLevel;
 
 use super::*;
-
-/// A partition at the latest level.
-fn partition(options: Options) -> Partition {
-    let mut partition = Partition::with(Limits::default(), options);
-    partition.input(Input::Admin(1, Admin::RaiseFeatureLevel(FeatureLevel::LATEST)));
-    partition
-}
 
 fn transact(requests: Vec<etcd::request_op::Request>) -> Operation {
     let success = requests.into_iter().map(|request| etcd::RequestOp { request: Some(request) }).collect();
@@ -66,7 +58,7 @@ impl Partition {
 
 #[test]
 fn bug_commands_beyond_the_work_of_their_entry_are_not_executed_and_can_be_sent_again() {
-    let mut partition = partition(Options::default());
+    let mut partition = Partition::with(Limits::default(), Options::default());
     let (expensive, counter) = (expensive(&mut partition), partition.create(PrimitiveKind::Counter, "c"));
     let session_id = partition.open(60_000);
     let increment =
@@ -81,7 +73,8 @@ fn bug_commands_beyond_the_work_of_their_entry_are_not_executed_and_can_be_sent_
 
 #[test]
 fn bug_step_applies_only_some_expensive_entries() {
-    let mut partition = partition(Options { batch_bytes_max: 1, ..Options::default() });
+    let mut partition =
+        Partition::with(Limits::default(), Options { batch_bytes_max: 1, ..Options::default() });
     let expensive = expensive(&mut partition);
     let tags = partition.send_together(vec![expensive; 4]);
     partition.step();
@@ -94,7 +87,8 @@ fn bug_step_applies_only_some_expensive_entries() {
 
 #[test]
 fn bug_reads_of_one_client_do_not_delay_those_of_another() {
-    let mut partition = partition(Options { step_work_max: 1, ..Options::default() });
+    let mut partition =
+        Partition::with(Limits::default(), Options { step_work_max: 1, ..Options::default() });
     let counter = partition.create(PrimitiveKind::Counter, "c");
     let read = get(counter, Consistency::Sequential, 0);
     let tags = partition.send_together(vec![read.clone(); 10]);
@@ -111,7 +105,7 @@ fn bug_reads_of_one_client_do_not_delay_those_of_another() {
 
 #[test]
 fn bug_rejection_of_a_query_that_is_too_large_is_final() {
-    let mut partition = partition(Options::default());
+    let mut partition = Partition::with(Limits::default(), Options::default());
     expensive(&mut partition);
     let sort_order = etcd::range_request::SortOrder::Descend.into();
     let range =

@@ -16,7 +16,7 @@ use synod_proto::log::v1::Proposal;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
-use synod_types::{Error, ErrorCode, Feature, Monotonic, PrimitiveId, Reason};
+use synod_types::{Error, ErrorCode, Monotonic, PrimitiveId, Reason};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::flow::{BRIEF, Flow};
@@ -555,7 +555,6 @@ fn shorten_if_executed(write: &mut Write, machine: &Machine) -> bool {
     let Some(Body::Command(command)) = &proposal.body else { return false };
     let is_executed = proposal.sequence != 0
         && matches!(write.waiter, Waiter::Client(..))
-        && machine.configuration().feature_level.has(Feature::VolumeGuard)
         && machine.has_result_of(proposal).unwrap_or(false);
     if is_executed {
         proposal.body = Some(Body::RejectedCommand(xxh3_64(command)));

@@ -94,7 +94,7 @@ impl Machine {
             let new = Description { primitive: id, ..old };
             let stored = [&[FORMAT, kind as u8, 0][..], &new.encode_to_vec()].concat();
             if self.store.put(Table::Registry, &tagged(b'i', &id.to_be_bytes()), &stored)? {
-                return Err(Fault(format!(
+                return Err(Fault::new(format!(
                     "cannot migrate {kind} \"{}\": another {kind} has the same ID",
                     new.name
                 )));

@@ -46,7 +46,7 @@ pub(super) const fn require(condition: bool) -> Result<(), Stop> {
 }
 
 pub(super) fn unreadable(what: &str) -> Fault {
-    Fault(format!("cannot read a {what} that release cd5f0c6 stored"))
+    Fault::new(format!("cannot read a {what} that release cd5f0c6 stored"))
 }
 
 /// Splits a number from the start of a key.

@@ -53,7 +53,7 @@ impl CommittedLog {
         let mut store = MemoryStore::default();
         bootstrap_configuration.write(&mut store)?;
         let machine = Machine::load(Box::new(store), History::default(), Features::simulated(true))
-            .map_err(|error| Fault(error.to_string()))?;
+            .map_err(|error| Fault::new(error.to_string()))?;
         let initial = Checkpoint { applied: machine.applied(), hash: machine.state_hash() };
         Ok(Self {
             machine,
@@ -136,8 +136,9 @@ impl CommittedLog {
                 (Batch::default(), Effects::default())
             }
             EntryKind::Normal => {
-                let batch = Batch::decode(entry.data.clone()).map_err(|error| Fault(error.to_string()))?;
-                (batch, self.machine.apply(&entry).map_err(|error| Fault(error.to_string()))?)
+                let batch =
+                    Batch::decode(entry.data.clone()).map_err(|error| Fault::new(error.to_string()))?;
+                (batch, self.machine.apply(&entry).map_err(|error| Fault::new(error.to_string()))?)
             }
         };
         self.has_unseen_changes |= !self.machine.history().reaches_back_to(known);
@@ -174,8 +175,8 @@ pub(super) const fn is_command(proposal: &Proposal) -> bool {
 
 /// The change in a record of the history.
 fn change_of(recorded: &Recorded) -> Result<Change, Fault> {
-    let event = Event::decode(recorded.encoded()).map_err(|error| Fault(error.to_string()))?;
-    let without_event = || Fault("a recorded change has no event".to_owned());
+    let event = Event::decode(recorded.encoded()).map_err(|error| Fault::new(error.to_string()))?;
+    let without_event = || Fault::new("a recorded change has no event".to_owned());
     Ok(Change {
         index: Index(event.index),
         primitive: recorded.primitive,
@@ -209,7 +210,7 @@ fn changed(before: &Membership, data: &Bytes) -> Result<(Membership, Bytes), Fau
     const PROMOTE: i32 = 0;
     const REMOVE: i32 = 1;
     const ADD_LEARNER: i32 = 2;
-    let change = WireChange::decode(data.clone()).map_err(|error| Fault(error.to_string()))?;
+    let change = WireChange::decode(data.clone()).map_err(|error| Fault::new(error.to_string()))?;
     let mut after = before.clone();
     if change.steps.is_empty() {
         after.learners.append(&mut after.learners_next);
@@ -230,7 +231,7 @@ fn changed(before: &Membership, data: &Bytes) -> Result<(Membership, Bytes), Fau
             PROMOTE => after.voters.push(member),
             ADD_LEARNER => after.learners.push(member),
             REMOVE => {}
-            other => return Err(Fault(format!("unknown kind of membership change: {other}"))),
+            other => return Err(Fault::new(format!("unknown kind of membership change: {other}"))),
         }
     }
     after.voters.sort_unstable();

@@ -1,6 +1,5 @@
 //! Disk activity of a node outside its replica's thread: the log writer and snapshots.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +9,6 @@ use synod_replica::{Input, SnapshotJob};
 use synod_storage::Piece;
 use synod_storage::disk::Operation;
 use synod_storage::snapshot::{SnapshotId, SnapshotReceiver};
-use synod_storage::state::ChunkId;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 
 use super::invariants::{Check, Violation, failed_sync};
@@ -25,14 +23,6 @@ const IDLE: Duration = Duration::from_millis(20);
 pub(super) const SPARE_STEP_BYTES: u64 = 128 << 10;
 
 const CHUNK_BYTES: u32 = 4 << 10;
-
-/// A snapshot on its way.
-#[derive(Clone, Debug)]
-pub(super) struct Sent {
-    snapshot: Bytes,
-    /// The files that it refers to, as release `feb2c603` sends them. Otherwise the receiver reads the values that it lacks.
-    files: Option<BTreeMap<ChunkId, Bytes>>,
-}
 
 impl World {
     pub(super) fn push_write(&mut self, node: usize, write: Write) {
@@ -186,8 +176,7 @@ impl World {
     pub(super) fn send_snapshot(&mut self, node: usize, to: MemberId, message: Message) {
         let incarnation = self.nodes[node].incarnation;
         self.note(node, format_args!("sends a snapshot to member {to}"));
-        let sends_files = !self.plan.damages_values && self.random.one_in(4);
-        let sent = self.read_snapshot(node, to, &message, sends_files);
+        let sent = self.read_snapshot(node, to, &message);
         let arrivals =
             sent.as_ref().map(|(target, _)| self.network.send(Endpoint::Node(node), Endpoint::Node(*target)));
         match (sent, arrivals) {
@@ -216,24 +205,15 @@ impl World {
     }
 
     /// The node to send a snapshot to, and the bytes of the snapshot that a message offers.
-    fn read_snapshot(
-        &self,
-        node: usize,
-        to: MemberId,
-        message: &Message,
-        sends_files: bool,
-    ) -> Option<(usize, Box<Sent>)> {
+    fn read_snapshot(&self, node: usize, to: MemberId, message: &Message) -> Option<(usize, Bytes)> {
         let target = *self.nodes[node].process()?.addresses.get(&to)?;
         let id = id(message.snapshot.as_ref()?);
         let reader = self.nodes[node].replica_dir.snapshot_to_send(id).ok()?;
-        let files = reader.file_ids().iter().map(|id| Some((*id, reader.read_file(*id).ok()?)));
-        let (files, mut file) =
-            (if sends_files { Some(files.collect::<Option<_>>()?) } else { None }, Vec::new());
+        let mut file = Vec::new();
         loop {
             let chunk = reader.read_chunk(file.len() as u64, CHUNK_BYTES).ok()?;
             if chunk.is_empty() {
-                return (file.len() as u64 == reader.file().bytes)
-                    .then(|| (target, Box::new(Sent { snapshot: file.into(), files })));
+                return (file.len() as u64 == reader.file().bytes).then(|| (target, file.into()));
             }
             file.extend_from_slice(&chunk);
         }
@@ -246,14 +226,14 @@ impl World {
         from_incarnation: u64,
         to: usize,
         message: Message,
-        file: &Sent,
+        file: &[u8],
     ) -> Check {
         let offered = message.snapshot.clone().unwrap_or_default();
         let is_cut = self.network.is_cut(Endpoint::Node(from), Endpoint::Node(to));
         let accepts_snapshot = !is_cut && self.accepts_snapshot(to, &message);
         let received = if accepts_snapshot { self.receive(to, &offered, file) } else { None };
         let accepted = match received {
-            Some(receiver) => self.install_snapshot((from, to), &message, receiver, file.files.is_none())?,
+            Some(receiver) => self.install_snapshot((from, to), &message, receiver)?,
             None => false,
         };
         self.cut_power_if_off(to);
@@ -275,13 +255,8 @@ impl World {
         }
     }
 
-    fn receive(&mut self, node: usize, offered: &SnapshotMetadata, sent: &Sent) -> Option<SnapshotReceiver> {
-        let (store, Sent { snapshot: bytes, files }) = (self.nodes[node].replica_dir.snapshots().ok()?, sent);
-        if let Some(files) = files.as_ref().filter(|files| !files.is_empty()) {
-            for id in store.missing_files(&Vec::from_iter(files.keys().copied())).ok()? {
-                store.add_file(id, files.get(&id)?).ok()?;
-            }
-        }
+    fn receive(&mut self, node: usize, offered: &SnapshotMetadata, bytes: &[u8]) -> Option<SnapshotReceiver> {
+        let store = self.nodes[node].replica_dir.snapshots().ok()?;
         let mut receiver = store.receiver(id(offered), bytes.len() as u64).ok()?;
         for chunk in bytes.chunks(CHUNK_BYTES as usize) {
             receiver.append(receiver.received_bytes(), chunk).ok()?;
@@ -294,7 +269,6 @@ impl World {
         (from, node): (usize, usize),
         message: &Message,
         receiver: SnapshotReceiver,
-        serves_pieces: bool,
     ) -> Result<bool, Violation> {
         let (state, offered) = (&self.nodes[node], &message.snapshot.clone().unwrap_or_default());
         let (replica_dir, of) = (state.replica_dir.clone(), (GROUP, self.plan.partition));
@@ -304,8 +278,7 @@ impl World {
             let copies = self.read_pieces((node, message.to), (from, message.from), pieces, LogIndex(0));
             copies.map(|copies| copies.values).ok_or_else(|| Error::new(ErrorCode::Unavailable, "no answer"))
         };
-        let catch_up =
-            serves_pieces.then_some(CatchUp { sender: message.from, own, free_bytes: u64::MAX, read });
+        let catch_up = CatchUp { sender: message.from, own, free_bytes: u64::MAX, read };
         let (store, history, bytes) = match accept_snapshot(&replica_dir, receiver, offered, of, catch_up) {
             Ok(loaded) => loaded,
             Err(ReplicaDirError::Inconsistent(error))

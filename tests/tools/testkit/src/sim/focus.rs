@@ -1,7 +1,9 @@
 //! Runs that concentrate on one subject, at a chosen feature level.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use synod_protocol::ProtocolKind;
 use synod_types::{FeatureLevel, Limits};
 
 use super::invariants::Violation;
@@ -24,10 +26,12 @@ pub enum Focus {
     DamagedValues,
     /// A move from etcd into a keyspace, and a freeze. [`Report::answers`] counts the rejected steps of replaced runs.
     KeyspaceMove,
+    /// A partition that begins below the oldest served level. Twelve consecutive seeds cover these levels with all protocols.
+    /// [`Report::answers`] counts the faults that have hit a leader before it had raised the level.
+    Raise,
 }
 
-/// Runs a simulation whose partitions stay at this feature level. The invariants are those of the latest level, so a run at an
-/// earlier one shows the faults that were fixed since.
+/// Runs a simulation whose partitions serve at this feature level, which must be at least [`FeatureLevel::OLDEST_SERVED`].
 pub fn run_focused(focus: Focus, level: FeatureLevel, seed: u64) -> Report {
     let random = SeededRandom::new(seed);
     let report = match focus {
@@ -36,6 +40,7 @@ pub fn run_focused(focus: Focus, level: FeatureLevel, seed: u64) -> Report {
         Focus::Transactions => transactions(level, random),
         Focus::DamagedValues => damaged_values(level, random),
         Focus::KeyspaceMove => keyspace_move(level, random),
+        Focus::Raise => raise(level, seed, random),
     };
     Report {
         seed,
@@ -49,6 +54,21 @@ fn full_partition(level: FeatureLevel, mut random: SeededRandom) -> Result<Repor
     let mut world = World::of(plan, random, false)?;
     let undecided = world.run_to_end()? as u64;
     Ok(Report { undecided, ..world.report() })
+}
+
+fn raise(level: FeatureLevel, seed: u64, mut random: SeededRandom) -> Result<Report, Violation> {
+    let protocol = [ProtocolKind::Raft, ProtocolKind::Paxos, ProtocolKind::Log][(seed % 3) as usize];
+    let mut plan = Plan {
+        level: Some(level),
+        old_level: Some(FeatureLevel(1 + (seed % 4) as u32)),
+        fault_duration: Duration::from_secs(3),
+        ..Plan::with_protocol(protocol, &mut random)
+    };
+    // All nodes run the same version, and support the level of the run.
+    plan.faults.remove(&Fault::Upgrade);
+    let mut world = World::of(plan, random, false)?;
+    let undecided = world.run_to_end()? as u64;
+    Ok(Report { undecided, answers: world.interrupted_raises, ..world.report() })
 }
 
 fn damaged_values(level: FeatureLevel, mut random: SeededRandom) -> Result<Report, Violation> {

@@ -134,9 +134,8 @@ impl World {
         self.record_session_ends();
         let mut operations = std::mem::take(&mut self.recorder.operations);
         operations.sort_by_key(|operation| operation.invoked_at);
-        let model = PrimitivesModel::new(clock_bound(&self.plan))
-            .with_first_level(self.plan.level.is_some() || self.plan.has(super::plan::Fault::Upgrade))
-            .with_waiters_max(self.plan.limits.waiters as usize);
+        let model =
+            PrimitivesModel::new(clock_bound(&self.plan)).with_waiters_max(self.plan.limits.waiters as usize);
         let report = check(&model, &operations, BUDGET)
             .map_err(|malformed| Violation::new("recording", malformed.to_string()))?;
         self.trace.line(self.now, "checker", format_args!("{report}"));

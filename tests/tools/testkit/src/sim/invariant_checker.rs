@@ -8,7 +8,7 @@ use synod_proto::session::v1::Request;
 use synod_protocol::{Entry, EntryKind, Membership, Persist, ProtocolKind, Start, Token};
 use synod_replica::{BootstrapConfiguration, ClientId, Effect, Replica};
 use synod_storage::state::Fault;
-use synod_types::{Error, Feature, LogIndex, MemberId, Monotonic, Quorums, SessionId};
+use synod_types::{Error, LogIndex, MemberId, Monotonic, Quorums, SessionId};
 
 use super::committed_log::{Committed, CommittedLog};
 use super::invariants::capacity::Capacity;
@@ -28,7 +28,7 @@ use super::invariants::state_limit::StateLimit;
 use super::invariants::timers::Timers;
 use super::invariants::{
     Check, Violation, capacity, committed_entries, durability, durable_commit, eviction, exactly_once,
-    quorums, state_hash, work,
+    quorums, served_level, state_hash, work,
 };
 use super::shadow::Shadow;
 use crate::oracle::ClockBound;
@@ -52,8 +52,6 @@ pub(super) struct InvariantChecker {
     ended_watches: EndedWatches,
     pub(super) capacity: Capacity,
     state_limit: StateLimit,
-    /// Whether the guarantees of the latest feature level are checked at the first one, too.
-    is_strict: bool,
     /// Number of entries that caches have evicted.
     pub(super) evicted: u64,
 }
@@ -78,7 +76,6 @@ impl InvariantChecker {
         bootstrap_configuration: &BootstrapConfiguration,
         clock: ClockBound,
         capacity: Capacity,
-        is_strict: bool,
     ) -> Result<Self, Fault> {
         Ok(Self {
             committed_log: CommittedLog::new(bootstrap_configuration)?,
@@ -98,7 +95,6 @@ impl InvariantChecker {
             ended_watches: EndedWatches::default(),
             capacity,
             state_limit: StateLimit::default(),
-            is_strict,
             evicted: 0,
         })
     }
@@ -158,6 +154,7 @@ impl InvariantChecker {
         self.commits(step)?;
         self.writes.check(member, step.effects, &self.committed_log)?;
         let machine = step.replica.machine();
+        served_level::check_replies(member, machine, step.effects)?;
         self.ended_watches.check(member, step.effects, machine.history(), &self.committed_log)?;
         let (term, commit, applied) = (leadership.term, step.replica.commit(), machine.applied().log_index);
         let time = machine.applied().time;
@@ -210,6 +207,7 @@ impl InvariantChecker {
             let after = step.replica.machine().members().membership();
             durable_commit::check(&entry, [step.membership, after], &self.shadows)?;
         }
+        served_level::check_entry(self.committed_log.machine(), &entry)?;
         let (timers, writes, holders) = (&self.timers, &self.writes, &mut self.holders);
         self.committed_log.commit(step.now, entry.clone(), |committed_log, committed: Committed<'_>| {
             state_hash::check_index(committed_log)?;
@@ -221,12 +219,8 @@ impl InvariantChecker {
                 holders.check(change)?;
             }
             let machine = committed_log.machine();
-            if self.is_strict || machine.query_environment().level.has(Feature::WorkBudget) {
-                work::check(machine)?;
-            }
-            if self.is_strict || machine.query_environment().level.has(Feature::QuotaByEffect) {
-                self.state_limit.check(machine, &committed)?;
-            }
+            work::check(machine)?;
+            self.state_limit.check(machine, &committed)?;
             self.evicted += eviction::check(machine, &committed)?;
             self.fences.check(&committed)?;
             self.contents.check(committed_log, &committed)?;

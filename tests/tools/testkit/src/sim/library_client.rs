@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use prost::Message as _;
 use synod_client::resolver::PartitionTopology;
 use synod_client::simulation::{Response, SimulatedClient};
 use synod_proto::session::v1::{Reply, ServerFrame};

@@ -172,8 +172,12 @@ impl World {
     /// Starts a run, and waits until every primitive exists.
     fn run_until_set_up(&mut self) -> Result<(), Violation> {
         self.begin()?;
+        if self.plan.old_level.is_some() {
+            self.interrupt_raise()?;
+        }
+        let deadline = self.now + STARTUP_TIMEOUT;
         while !self.is_set_up {
-            if self.now.since(synod_types::Monotonic::default()) > STARTUP_TIMEOUT {
+            if self.now > deadline {
                 return Err(Violation::new("liveness", "the partition did not become available"));
             }
             self.run_until(self.now + Duration::from_millis(50))?;

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use prost::Message as _;
 use synod_proto::session::v1::{Consistency, Query, Request, request};
 use synod_replica::{Admin, Input};
 use synod_storage::disk::{Disk as _, DiskErrorKind, Operation};

@@ -135,6 +135,8 @@ pub(super) struct Plan {
     pub(super) accept_quorum: u32,
     /// The feature level at which the partition stays. Without one, it has or reaches the latest level.
     pub(super) level: Option<FeatureLevel>,
+    /// A level that is not served, at which the partition is bootstrapped. Its first leader must raise it.
+    pub(super) old_level: Option<FeatureLevel>,
     /// The number of the partition, and how many its group has.
     pub(super) partition: u32,
     pub(super) partitions: u32,
@@ -182,6 +184,7 @@ impl Plan {
             protocol: ProtocolKind::Raft,
             accept_quorum: 0,
             level: None,
+            old_level: None,
             partition: 0,
             partitions: 1,
             replicas: random.pick(&[1, 2, 3, 3, 3, 3, 4, 5]).unwrap_or(3),

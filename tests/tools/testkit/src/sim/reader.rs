@@ -5,6 +5,7 @@
 //! has many opportunities to return stale data. The replies are checked by
 //! [`fresh_reads`](super::invariants::fresh_reads) and then discarded.
 
+use prost::Message as _;
 use synod_proto::session::v1 as session;
 use synod_proto::session::v1::{Consistency, Request, request};
 use synod_protocol::Role;

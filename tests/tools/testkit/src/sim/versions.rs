@@ -2,15 +2,61 @@
 //!
 //! A node can change its version with each start, also back to the old one. When all members run the new version, the operator
 //! raises the feature level. From then on, the old version stops.
+//!
+//! A partition can also begin below the oldest served level. Its leaders then raise it, whatever the operator does.
 
-use synod_replica::Features;
+use std::time::Duration;
+
+use synod_replica::{Admin, Features};
 use synod_types::{Error, ErrorCode, FeatureLevel};
 
+use super::invariants::Check;
 use super::node::Stage;
 use super::plan::Fault;
 use super::world::World;
 
+/// How long the raise of an old level is interrupted at most.
+const INTERRUPTIONS_TIMEOUT: Duration = Duration::from_secs(60);
+
 impl World {
+    /// Interrupts the first leaders of a partition with an old level, each at another point of the raise.
+    pub(super) fn interrupt_raise(&mut self) -> Check {
+        let deadline = self.now + INTERRUPTIONS_TIMEOUT;
+        let mut interruptions = self.random.between(1, 4);
+        while interruptions > 0 && self.now < deadline {
+            // The steps are about as long as a sync or a message, so the leader might or might not have logged the raise.
+            let step = Duration::from_micros(self.random.between(100, 2_000));
+            self.run_until(self.now + step)?;
+            let Some(leader) = self.leader() else { continue };
+            let has_raised =
+                self.nodes[leader].working().is_some_and(|process| process.replica.machine().is_served());
+            if has_raised {
+                break;
+            }
+            if self.random.one_in(2) {
+                continue;
+            }
+            let fault = match self.random.below(3) {
+                0 => {
+                    self.kill(leader, "during the raise");
+                    Fault::Kill
+                }
+                1 => {
+                    self.cut_power(leader);
+                    Fault::PowerCut
+                }
+                _ => {
+                    self.send_admin_request(leader, Admin::Transfer(None));
+                    Fault::Transfer
+                }
+            };
+            self.count_fault(fault);
+            self.interrupted_raises += 1;
+            interruptions -= 1;
+        }
+        Ok(())
+    }
+
     /// The feature level of the partition, as of the last committed entry.
     fn feature_level(&self) -> FeatureLevel {
         self.checker.committed_log.machine().configuration().feature_level

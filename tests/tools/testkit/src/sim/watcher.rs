@@ -1,6 +1,7 @@
 //! The watches of clients. Each follows one filter across all connections of its client.
 
 use bytes::Bytes;
+use prost::Message as _;
 use synod_proto::primitive::v1::Event as WireEvent;
 use synod_proto::session::v1::{
     Request, reply, request, watch, {self as session},

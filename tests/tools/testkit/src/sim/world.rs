@@ -17,7 +17,6 @@ use synod_types::{
 use super::client::Client;
 use super::clock::NodeClock;
 use super::direct::Received;
-use super::disk_work::Sent;
 use super::history::Recorder;
 use super::invariant_checker::InvariantChecker;
 use super::invariants::Violation;
@@ -52,7 +51,7 @@ pub(super) enum Event {
     /// The pending snapshot is written.
     Save { node: usize, incarnation: u64 },
     /// A snapshot arrives at a node.
-    Offer { from: usize, from_incarnation: u64, to: usize, message: Message, file: Box<Sent> },
+    Offer { from: usize, from_incarnation: u64, to: usize, message: Message, file: Bytes },
     /// The process of a node starts.
     Start { node: usize },
     /// A message arrives at a client.
@@ -142,6 +141,8 @@ pub(super) struct World {
     pub(super) answers: u64,
     /// Number of damaged values that nodes have received from others.
     pub(super) repaired: u64,
+    /// Number of faults that have hit a leader before it had raised an old level.
+    pub(super) interrupted_raises: u64,
     /// Whether all faults have ended.
     pub(super) faults_ended: bool,
     /// Whether all primitives exist.
@@ -192,12 +193,7 @@ impl World {
             numbers.map(|client| LibraryClient::new(client, &plan.limits, random.split())).collect();
         let network = Network::new(random.split());
         let capacity = Capacity::new(plan.replica.clone());
-        let checker = InvariantChecker::new(
-            &bootstrap_configuration,
-            clock_bound(&plan),
-            capacity,
-            plan.level.is_some(),
-        )?;
+        let checker = InvariantChecker::new(&bootstrap_configuration, clock_bound(&plan), capacity)?;
         let desired = (0..plan.replicas).collect();
         let ids = bootstrap_configuration.members.iter().map(|member| MemberId(member.id));
         let register = (plan.protocol == ProtocolKind::Log).then(|| Register::new(ids));
@@ -228,6 +224,7 @@ impl World {
             events: 0,
             answers: 0,
             repaired: 0,
+            interrupted_raises: 0,
             faults_ended: false,
             is_set_up: false,
         })
@@ -325,13 +322,14 @@ pub(super) fn node_at(address: &str) -> Option<usize> {
 fn bootstrap_configuration(plan: &Plan, members: Vec<Member>) -> Result<BootstrapConfiguration, Violation> {
     let slots =
         SlotTable::new(plan.partitions).map_err(|error| Violation::new("bootstrap", error.to_string()))?;
+    let supported = Features::simulated(!plan.has(Fault::Upgrade)).supported();
     Ok(BootstrapConfiguration {
         configuration: Configuration {
             group: GROUP.to_owned(),
             limits: plan.limits.clone(),
             placement: Placement { partition: PartitionId(plan.partition), slots },
             bootstrapped_at: LogTime(1_000_000),
-            feature_level: plan.level.unwrap_or(Features::simulated(!plan.has(Fault::Upgrade)).supported()),
+            feature_level: plan.old_level.or(plan.level).unwrap_or(supported),
         },
         members,
         accept_quorum: plan.accept_quorum,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use prost::Message as _;
 use synod_proto::map::v1::{GetRequest, PutRequest};
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, query};

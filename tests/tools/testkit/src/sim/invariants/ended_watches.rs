@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use synod_proto::session::v1::{Request, reply, request};
 use synod_replica::{ClientId, Effect, History, Tag};
-use synod_types::{ErrorCode, Feature, MemberId, Position, PrimitiveId};
+use synod_types::{ErrorCode, MemberId, Position, PrimitiveId};
 
 use super::{Check, Violation};
 use crate::sim::committed_log::CommittedLog;
@@ -14,8 +14,6 @@ use crate::sim::committed_log::CommittedLog;
 #[derive(Debug, Default)]
 pub(in crate::sim) struct EndedWatches {
     watches: BTreeMap<(MemberId, ClientId, Tag), (PrimitiveId, Position)>,
-    /// Whether a snapshot might lack what its history has dropped, because of its feature level.
-    might_forget: bool,
     /// The end of each member's history at its last examination.
     examined: BTreeMap<MemberId, Position>,
 }
@@ -50,7 +48,6 @@ impl EndedWatches {
         history: &History,
         log: &CommittedLog,
     ) -> Check {
-        self.might_forget |= !log.machine().configuration().feature_level.has(Feature::DroppedChanges);
         for effect in effects {
             match effect {
                 Effect::Deliver { client, tag, position, .. } => {
@@ -88,7 +85,7 @@ impl EndedWatches {
             changes.iter().take_while(|(position, _)| !history.reaches_back_to(position.previous()));
         let mut last = BTreeMap::new();
         last.extend(dropped.map(|(position, change)| (change.primitive, *position)));
-        let is_exact = !self.might_forget && last.len() <= PRIMITIVES_MAX;
+        let is_exact = last.len() <= PRIMITIVES_MAX;
         for (primitive, position) in last {
             let what = || format!("member {member} has dropped change {position} of {primitive:?}");
             if history.is_complete_for(primitive, position.previous()) {
@@ -109,8 +106,7 @@ impl EndedWatches {
     ) -> bool {
         let is_kept =
             |next: Option<Position>| next.is_none_or(|next| history.reaches_back_to(next.previous()));
-        history.reaches_back_to(watch.1)
-            || (!self.might_forget && next_change(log, watch).is_some_and(is_kept))
+        history.reaches_back_to(watch.1) || next_change(log, watch).is_some_and(is_kept)
     }
 
     /// Removes the watches of a process that has ended.

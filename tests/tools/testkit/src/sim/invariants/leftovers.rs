@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use synod_primitives::{description_of, descriptions};
 use synod_replica::machine::Machine;
 use synod_storage::state::{KeyRange, StateRead, Table};
-use synod_types::{Feature, PrimitiveId, PrimitiveKind};
+use synod_types::{PrimitiveId, PrimitiveKind};
 
 use super::{Check, Violation};
 
@@ -23,8 +23,7 @@ pub(super) struct Leftovers(BTreeMap<u64, u64>);
 impl Leftovers {
     /// Checks the state after a committed entry.
     pub(super) fn check(&mut self, machine: &Machine) -> Check {
-        let is_due = machine.applied().log_index.get().is_multiple_of(INTERVAL);
-        if !is_due || !machine.configuration().feature_level.has(Feature::ExpiredCountersEnd) {
+        if !machine.applied().log_index.get().is_multiple_of(INTERVAL) {
             return Ok(());
         }
         let store = machine.store();

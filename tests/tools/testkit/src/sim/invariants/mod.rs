@@ -16,6 +16,7 @@
 //! | [`fresh_reads`] | a read reflects everything that was committed before it arrived |
 //! | [`lease`] | a replica that serves reads from its lease is the only leader |
 //! | [`exactly_once`] | a request of a session is executed once, and all replies to it are equal |
+//! | [`served_level`] | no request and no timer is executed below the oldest served feature level |
 //! | [`capacity`] | limits hold, and nothing else rejects a request |
 //! | [`state_limit`] | no command grows the state above its limit, and a full partition accepts those that add nothing |
 //! | [`leftovers`] | what has ended takes no space |
@@ -51,6 +52,7 @@ mod leftovers;
 pub(super) mod log_matching;
 pub(super) mod monotonic;
 pub(super) mod quorums;
+pub(super) mod served_level;
 pub(super) mod state_hash;
 pub(super) mod state_limit;
 pub(super) mod timers;

@@ -3,6 +3,7 @@
 //! The reference state machine shows the state only between entries. So the first check covers entries with nothing but one
 //! command, and the second one the last command of each entry.
 
+use prost::Message as _;
 use synod_primitives::{Environment, state_bytes_with_reserve};
 use synod_proto::log::v1::Proposal;
 use synod_proto::log::v1::proposal::Body;
@@ -10,7 +11,7 @@ use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_replica::machine::{Machine, Outcome};
 use synod_storage::state::{Fault, KeyRange, MemoryStore, StateRead, StateStore as _, Table};
-use synod_types::{Error, Feature, FeatureLevel, Index, Limits, PrimitiveKind, Reason, Sequence, SessionId};
+use synod_types::{Error, Index, Limits, PrimitiveKind, Reason, Sequence, SessionId};
 
 use super::super::committed_log::Committed;
 use super::leftovers::Leftovers;
@@ -55,13 +56,12 @@ impl StateLimit {
         // An earlier index belongs to a retry.
         let is_executed = outcome.is_final && outcome.index.next() == machine.applied().index;
         let (Some(Body::Command(command)), true) = (&proposal.body, is_executed) else { return Ok(()) };
-        let command = Command::decode(command.clone()).map_err(|error| Fault(error.to_string()))?;
+        let command = Command::decode(command.clone()).map_err(|error| Fault::new(error.to_string()))?;
         if outcome.result.as_ref().is_err_and(is_full) {
             return check_rejection(machine, proposal, &command, outcome);
         }
         let before = before.filter(|(index, _)| index.next() == outcome.index);
-        let level = machine.configuration().feature_level;
-        match (before, command.operation.as_ref().and_then(|operation| ceiling(operation, limits, level))) {
+        match (before, command.operation.as_ref().and_then(|operation| ceiling(operation, limits))) {
             (Some((_, before)), Some(ceiling)) if bytes > before.max(ceiling) => {
                 let what =
                     format!("{command:?} grew the state from {before} to {bytes} bytes, above {ceiling}");
@@ -73,14 +73,13 @@ impl StateLimit {
 }
 
 /// The size up to which a command can grow the state. `None` if it might end something, now or with a TTL, which is always possible.
-fn ceiling(operation: &Operation, limits: &Limits, level: FeatureLevel) -> Option<u64> {
+fn ceiling(operation: &Operation, limits: &Limits) -> Option<u64> {
     use PrimitiveKind::{Counter, Election, Keyspace, Lock, Objects, Semaphore};
     let with_locks = limits.state_bytes + limits.state_bytes / 16;
     match operation {
-        Operation::LockAcquire(_) if level.has(Feature::CoordinationReserve) => Some(with_locks),
+        Operation::LockAcquire(_) => Some(with_locks),
         Operation::Create(create)
-            if level.has(Feature::CoordinationReserve)
-                && [Lock, Semaphore, Election].iter().any(|kind| kind.number() == create.kind) =>
+            if [Lock, Semaphore, Election].iter().any(|kind| kind.number() == create.kind) =>
         {
             Some(with_locks)
         }
@@ -97,7 +96,7 @@ fn ceiling(operation: &Operation, limits: &Limits, level: FeatureLevel) -> Optio
         | Operation::QueuePush(_)
         | Operation::StreamPublish(_)
         | Operation::ObjectsAppend(_) => Some(limits.state_bytes),
-        Operation::QueueReject(_) if level.has(Feature::MessageRecords) => None,
+        Operation::QueueReject(_) => None,
         Operation::MapDecide(_)
         | Operation::MapResolve(_)
         | Operation::MapExpire(_)

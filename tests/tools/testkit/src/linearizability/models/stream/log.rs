@@ -58,7 +58,7 @@ impl Log {
         expected.is_none_or(|expected| expected == self.last) && messages.iter().all(fits)
     }
 
-    /// As [`Log::accepts`], but duplicates need no place, as from feature level 2 on. Without a response, each known ID is one.
+    /// As [`Log::accepts`], but duplicates need no place. Without a response, each known ID is one.
     pub(super) fn accepts_retry(
         &self,
         messages: &[NewMessage],

@@ -35,7 +35,7 @@ use synod_proto::primitive::v1::{
     Command, MoveRequest, MoveResponse, Query, VersionRequest, VersionResponse,
 };
 use synod_storage::state::StateRead;
-use synod_types::{Feature, FeatureLevel, Index, PrimitiveId, PrimitiveKind};
+use synod_types::{Index, PrimitiveId, PrimitiveKind};
 
 use super::{Check, Violation};
 use crate::sim::committed_log::{Committed, CommittedLog};
@@ -180,8 +180,6 @@ pub(in crate::sim) struct Contents {
     /// The primitives with commands or events since the last comparison.
     touched: BTreeSet<u64>,
     last_executed: Index,
-    /// The feature level of the next command, after the first entry.
-    level: Option<FeatureLevel>,
 }
 
 impl Contents {
@@ -191,16 +189,11 @@ impl Contents {
     }
 
     fn follow(&mut self, log: &CommittedLog, committed: &Committed<'_>) -> Verdict {
-        let latest = log.machine().configuration().feature_level;
-        self.level = self.level.filter(|_| committed.changes.is_some()).or(Some(latest));
         // After a gap in the events, the models do not know what has expired.
         let Some(changes) = committed.changes else { return Ok(()) };
         let mut changes = changes.iter().map(|(_, change)| change).peekable();
         let now_ms = log.machine().applied().time.get();
         for (proposal, outcome) in committed.proposals.iter().zip(&committed.effects.outcomes) {
-            if let Some(Body::RaiseFeatureLevel(raise)) = &proposal.body {
-                self.level = self.level.max(Some(FeatureLevel(raise.level)));
-            }
             let Some(Body::Command(command)) = &proposal.body else { continue };
             // An earlier index belongs to a retry.
             if outcome.index <= self.last_executed {
@@ -251,9 +244,7 @@ impl Contents {
         {
             same("accepted version", accepted, current).map_err(about)?;
         }
-        let outdates = expected_version.is_some_and(|version| version > 0)
-            && self.level.is_none_or(|level| level.has(Feature::EqualWritesChangeVersion));
-        if outdates {
+        if expected_version.is_some_and(|version| version > 0) {
             model.renew_version(&key, done.index);
         }
         let (Write::ListMove(request) | Write::QueueMove(request)) = &operation else {
