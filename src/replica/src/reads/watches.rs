@@ -12,13 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use synod_storage::state::Fault;
-use synod_types::{Error, Position, PrimitiveId};
+use synod_types::{Error, ErrorCode, Position, PrimitiveId};
 
 use crate::event::{ClientId, Tag};
 use crate::machine::{History, Recorded};
 use crate::reads::turns::Application;
 use crate::reads::usage::{Usage, User};
-use crate::replica::compacted;
 
 /// The error for a payload of which no member has a copy, if a fault is of one.
 type Loss<'a> = &'a dyn Fn(&Fault) -> Option<Error>;
@@ -29,6 +28,13 @@ const HISTORY_READS_MAX: usize = 50_000;
 
 /// A watch counts once more toward the limit for each part of this size in its filter.
 const FILTER_BYTES: usize = 256;
+
+/// The error for a watch that has missed changes.
+pub(crate) fn compacted() -> Error {
+    let message =
+        "the change history no longer contains this position: read the state again and watch from there";
+    Error::new(ErrorCode::Compacted, message)
+}
 
 /// The changes that a watch selects.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,28 +1,36 @@
 //! The replica: processes inputs, drives the protocol and the state machine, and returns effects.
+//!
+//! This file has the state and the loop of a step. Each module adds the methods of one job:
+//!
+//! | module | job |
+//! |---|---|
+//! | [`requests`] | admits the requests of clients, and queues their writes |
+//! | [`leading`] | follows the leadership, and proposes the queued writes |
+//! | [`committed`] | applies committed entries, and answers their writes |
+//! | [`reads`] | queues and serves reads, keep-alives and watches |
+//! | [`replies`] | turns results and errors into replies |
+//! | [`status`] | describes the replica to its driver |
 
 mod committed;
 mod damage;
 mod etcd_auth;
 mod fitness;
+mod leading;
 mod placement;
+mod reads;
+mod replies;
 mod requests;
 mod space;
+mod status;
 pub(crate) mod upgrade;
+
+pub use status::Status;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use synod_proto::log::v1::Batch;
-use synod_proto::types::v1::Member;
-use synod_protocol::{
-    Entry, Leadership, Message, MessageKind, Output, Protocol, Rejected, Role, SnapshotMetadata,
-};
-use synod_storage::state::{Fault, StateHash};
-use synod_types::space::Space;
-use synod_types::{
-    Error, ErrorCode, EtcdPermission, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, Monotonic,
-    PrimitiveId, Term,
-};
+use synod_protocol::{Entry, Leadership, Message, MessageKind, Output, Protocol, Rejected, SnapshotMetadata};
+use synod_types::{Error, ErrorCode, EtcdPermission, LogIndex, LogTime, MemberId, Monotonic, Term};
 
 use crate::access::Callers;
 use crate::admin::{AdminRequests, Administration};
@@ -37,18 +45,15 @@ use crate::machine::{AppliedEntry, Machine};
 use crate::neighbors::memory_share;
 use crate::reads::Reads;
 use crate::reads::reply_budget::Replies;
-use crate::reads::watches::{Delivery, Watches};
+use crate::reads::watches::Watches;
 use crate::replica::committed::ReceivedSnapshot;
 use crate::replica::damage::Repairs;
 use crate::snapshots::Snapshots;
 use crate::writes::answers::Answers;
-use crate::writes::proposals::{Proposals, Waiter};
+use crate::writes::proposals::Proposals;
 
 /// Deadline of a replica that has stopped permanently: it has no more work, but must return some deadline.
 const NO_DEADLINE: Duration = Duration::from_secs(3_600);
-
-/// Maximum size of the entries that wait for their commit.
-const PROPOSED_BYTES_MAX: usize = 64 << 20;
 
 /// One replica of a partition. The [crate] describes how to drive it.
 pub struct Replica {
@@ -96,47 +101,6 @@ pub struct Replica {
     /// The entries that this flush has applied. `None` without a backup.
     recorded: Option<Vec<AppliedEntry>>,
     failed: bool,
-}
-
-/// The status of a replica, for people and operators.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Status {
-    /// The member ID of this replica.
-    pub member: MemberId,
-    /// The status of the protocol.
-    pub protocol: synod_protocol::Status,
-    /// The last applied log entry.
-    pub applied: LogIndex,
-    /// The index of the applied state.
-    pub index: Index,
-    /// The log position of the newest snapshot.
-    pub snapshot: LogIndex,
-    /// Why the last snapshot could not be saved. The replica retries; the log grows until then.
-    pub snapshot_problem: Option<Error>,
-    /// The hash of the whole state at `applied`.
-    pub state_hash: StateHash,
-    /// Two members with different states, if the leader has found any and no majority has decided.
-    pub state_difference: Option<Error>,
-    /// The current members.
-    pub members: Vec<Member>,
-    /// The feature level of the partition.
-    pub feature_level: FeatureLevel,
-    /// The highest feature level that this replica supports.
-    pub supported_feature_level: FeatureLevel,
-    /// Number of open sessions.
-    pub sessions: u64,
-    /// Number of keys in the state, over all primitives.
-    pub keys: u64,
-    /// Number of watches served by this replica.
-    pub watches: u64,
-    /// The current limits.
-    pub limits: Limits,
-    /// The size of the state, as limited by [`Limits::state_bytes`].
-    pub state_bytes: u64,
-    /// The size of the objects on disk, as limited by [`Limits::object_bytes`].
-    pub object_bytes: u64,
-    /// The size of the messages of streams and queues on disk.
-    pub message_bytes: u64,
 }
 
 impl Replica {
@@ -263,27 +227,6 @@ impl Replica {
         self.effects.extend(started.err().map(|error| Effect::AdminReply(request, Err(error))));
     }
 
-    /// The application and the name of a primitive, if it exists.
-    pub fn name_of(&self, id: PrimitiveId) -> Option<(String, String)> {
-        synod_primitives::name_of(self.machine.store(), id)
-    }
-
-    /// The wall time that the members agree on, given what the clock of this one shows.
-    pub fn agreed_wall_ms(&self, now: Monotonic, own_ms: u64) -> u64 {
-        let (time, counted) = self.last_timestamp;
-        let since = self.clock.now().saturating_sub(counted) + now.since(self.now);
-        let time = time.plus_ms(u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
-        let expected_ms =
-            self.machine.applied().wall_offset_ms.map(|it| time.get().saturating_add_signed(it));
-        let agreed = self.wall_clocks.agreed(now, self.machine.members());
-        agreed.map_or(own_ms, |agreed| agreed.check(own_ms, expected_ms))
-    }
-
-    /// The swap of two members that is in progress.
-    pub fn current_swap(&self) -> Option<synod_protocol::Swap> {
-        self.protocol.current_swap()
-    }
-
     /// Rejects a request to a stopped replica. Nothing was done, so the client can retry on another replica.
     fn reject(&mut self, input: Input) {
         let error = stopped();
@@ -343,101 +286,6 @@ impl Replica {
             .fold(self.protocol.deadline(), Monotonic::min)
     }
 
-    /// The current status. Expensive: it hashes the state and copies the member list.
-    pub fn status(&self) -> Status {
-        let applied = self.machine.applied();
-        Status {
-            member: self.member,
-            protocol: self.protocol.status(),
-            applied: applied.log_index,
-            index: applied.index,
-            snapshot: self.snapshots.newest().index,
-            snapshot_problem: self.snapshots.problem().cloned(),
-            state_hash: self.machine.state_hash(),
-            state_difference: self.checks.difference(),
-            members: self.machine.members().iter().cloned().collect(),
-            feature_level: self.machine.configuration().feature_level,
-            supported_feature_level: self.options.features.supported(),
-            sessions: self.machine.sessions_open(),
-            keys: self.machine.store().len(),
-            watches: self.watches.len() as u64,
-            limits: self.machine.configuration().limits.clone(),
-            state_bytes: self.machine.store().bytes(),
-            object_bytes: self.machine.store().disk_bytes(),
-            message_bytes: self.machine.store().payload_bytes(),
-        }
-    }
-
-    /// The current role, term and leader. Cheap.
-    pub fn leadership(&self) -> Leadership {
-        self.protocol.leadership()
-    }
-
-    /// The time of a query. Ages and remaining times continue while the partition has no writes. Only timers end anything.
-    pub fn query_time(&self) -> LogTime {
-        let (time, applied_at) = self.last_timestamp;
-        let idle_ms = u64::try_from(self.clock.now().saturating_sub(applied_at).as_millis()).unwrap_or(0);
-        self.machine.query_environment().now.max(time.plus_ms(idle_ms))
-    }
-
-    /// Whether a transfer of the leadership is in progress. Cheap.
-    pub const fn is_transferring_leadership(&self) -> bool {
-        self.requests.is_transferring()
-    }
-
-    /// The last entry that this replica knows to be committed. Cheap.
-    pub fn commit(&self) -> LogIndex {
-        self.protocol.commit()
-    }
-
-    /// Until when, by its own clock, this replica serves linearizable reads from its lease. `None` if it must confirm
-    /// its leadership with other members. Cheap.
-    pub fn lease_until(&self) -> Option<Monotonic> {
-        self.protocol.lease_until()
-    }
-
-    /// The configuration that this replica proposes, if the partition has a primary and backups. Cheap.
-    pub fn proposed_configuration(&self) -> Option<&synod_protocol::Configuration> {
-        self.protocol.proposal()
-    }
-
-    /// Number of writes that wait for their outcome. Cheap.
-    pub const fn writes_in_flight(&self) -> usize {
-        self.proposals.in_flight()
-    }
-
-    /// The application that writes most, if this replica leads and gets more writes than the partition can store. Cheap.
-    pub fn overload(&self) -> Option<&str> {
-        self.proposals.overload(self.now)
-    }
-
-    /// The number of entries that are known to be committed, but not applied here.
-    fn lag(&self) -> u64 {
-        self.protocol.known_commit().get().saturating_sub(self.machine.applied().log_index.get())
-    }
-
-    /// Whether the syncs of the log are long, as on a volume in a network.
-    pub fn has_long_syncs(&self) -> bool {
-        self.fitness.disk.has_long_syncs()
-    }
-
-    /// The state machine, for inspection.
-    pub const fn machine(&self) -> &Machine {
-        &self.machine
-    }
-
-    /// The latest time that a call has reported.
-    #[cfg(test)]
-    pub(crate) const fn now(&self) -> Monotonic {
-        self.now
-    }
-
-    /// Whether this replica leads, and has applied all entries of earlier terms.
-    #[cfg(test)]
-    pub(crate) const fn is_leading(&self) -> bool {
-        self.leading.is_some()
-    }
-
     fn administration(&mut self) -> Administration<'_> {
         Administration {
             member: self.member,
@@ -451,24 +299,6 @@ impl Replica {
             snapshots: &mut self.snapshots,
             effects: &mut self.effects,
         }
-    }
-
-    /// Whether queued writes can be proposed now.
-    ///
-    /// While earlier entries wait for a short sync, new writes wait too, and then share one entry and one message to each member.
-    /// During a long sync that other logs share, they do not: by its end, those logs would have begun the next one without them.
-    /// That ends if the disk stalls, because after a transfer the outcome of a proposed write is unknown.
-    ///
-    /// Writes also wait while committed entries do, or while more bytes wait for their commit than the members store in time.
-    fn can_propose(&self) -> bool {
-        let disk = &self.fitness.disk;
-        let can_overlap =
-            || disk.long_shared_sync(self.now).is_some_and(|sync| self.proposals.is_paced(self.now, sync));
-        (!disk.is_busy() || !self.proposals.has_proposed() || can_overlap())
-            && self.deferred.is_empty()
-            && !self.requests.holds_writes()
-            && !self.proposals.is_window_full()
-            && self.proposals.proposed_bytes() < self.buffer_bytes(PROPOSED_BYTES_MAX)
     }
 
     /// The size of a buffer with this maximum size.
@@ -554,147 +384,6 @@ impl Replica {
         Ok(())
     }
 
-    /// Detects changes of role, term and leader. Fails all pending requests if leadership was lost.
-    fn update_leadership(&mut self) {
-        let leadership = self.protocol.leadership();
-        let led = self.leadership.role == Role::Leader;
-        let lost = led && (leadership.role != Role::Leader || leadership.term != self.leadership.term);
-        // This replica can win and lose leadership within one turn, and accept writes in between.
-        let has_unnoticed_writes = leadership.role != Role::Leader && self.proposals.in_flight() > 0;
-        if lost || has_unnoticed_writes {
-            self.leading = None;
-            self.snapshots.volume.observe(Space::Ample, self.now);
-            self.fail_pending();
-        }
-        if leadership == self.leadership {
-            return;
-        }
-        self.leadership = leadership;
-        let Leadership { role, term, leader } = leadership;
-        self.effects.push(Effect::Role { role, term, leader });
-    }
-
-    /// Starts to lead once all earlier committed entries are applied and the level is served, then does all work that is due.
-    fn lead(&mut self) -> Result<(), Fault> {
-        let Leadership { role, term, .. } = self.protocol.leadership();
-        if role != Role::Leader || !self.protocol.is_settled_leader() {
-            return Ok(());
-        }
-        let (now, active) = (self.now, self.clock.now());
-        let leading = match &mut self.leading {
-            Some(leading) if leading.term == term => leading,
-            // An entry of this term is committed, but might not be applied yet.
-            _ if self.machine.applied().term != term => return Ok(()),
-            _ if !self.machine.is_served() => {
-                self.propose_upgrade(term);
-                return Ok(());
-            }
-            other => other.insert(Leading::start(term, &self.machine, self.last_timestamp, now, active)?),
-        };
-        if let Some(keyspace) = &self.options.clock_keyspace {
-            leading.first_revision.start(keyspace, &self.machine, &mut self.proposals)?;
-        }
-        leading.queue_due(now, active, &self.machine, &self.uses, &mut self.proposals)?;
-        self.propose();
-        Ok(())
-    }
-
-    /// Proposes the queued writes. Without any, proposes an empty batch if a timer is due, the leader change must be
-    /// announced, or wall time must be corrected.
-    fn propose(&mut self) {
-        self.proposals.sort_backlog(self.now, &self.machine, &self.options);
-        while self.can_propose() {
-            let space = self.admit_to_volume();
-            let frees_chunks = space >= Space::Full && self.is_time_to_free_chunks();
-            let Some(leading) = &mut self.leading else { return };
-            let wall = self.wall_clocks.agreed(self.now, self.machine.members());
-            let entry = leading.next_entry(&self.clock, wall, &self.machine);
-            if !entry.is_due() && !self.proposals.has_queued() && !frees_chunks {
-                return;
-            }
-            let batch = Batch {
-                time_ms: entry.time.get(),
-                leader_change: entry.announces,
-                proposals: Vec::new(),
-                timers_max: self.options.timers_per_entry_max,
-                wall_offset_ms: entry.wall_offset_ms,
-                volume_full: space >= Space::Full,
-                neighbor_bytes: space::neighbor_bytes(&self.machine),
-            };
-            let (batch, waiters) = self.proposals.next_batch(
-                batch,
-                self.now,
-                &self.options,
-                |client| self.replies.is_connected(client),
-                |proposal| space::shorten(proposal, space),
-            );
-            let bytes = batch.len();
-            match self.protocol.propose(batch) {
-                Ok(index) => {
-                    self.proposals.proposed(
-                        (index, self.protocol.leadership().term),
-                        self.now,
-                        bytes,
-                        waiters,
-                    );
-                    leading.proposed(index, entry, &self.clock);
-                }
-                Err(rejected) => {
-                    leading.rejected(self.now, self.clock.now(), &waiters);
-                    return self.reject_writes(&waiters, &rejected);
-                }
-            }
-        }
-    }
-
-    fn reject_writes(&mut self, waiters: &[Waiter], rejected: &Rejected) {
-        self.proposals.rejected(waiters, self.now);
-        let error = match rejected {
-            Rejected::NotLeader => self.not_leader(),
-            _ => Error::new(
-                ErrorCode::Unavailable,
-                "a leadership transfer is in progress, or too many requests are in flight",
-            ),
-        };
-        for waiter in waiters {
-            self.reply_to_waiter(*waiter, &error);
-        }
-    }
-
-    fn answer_refused(&mut self) {
-        for (waiter, error) in self.proposals.take_refused() {
-            self.reply_to_waiter(waiter, &error);
-        }
-    }
-
-    fn fail_pending(&mut self) {
-        self.answer_refused();
-        let (queued, proposed) = self.proposals.take_all();
-        let not_leader = self.not_leader();
-        for waiter in queued {
-            self.reply_to_waiter(waiter, &not_leader);
-        }
-        let message = "leadership was lost before the outcome was known: the write might have been applied";
-        let unknown = Error::ambiguous(ErrorCode::Unavailable, message);
-        for waiter in proposed.into_iter().chain(self.answers.take_in_progress()) {
-            self.reply_to_waiter(waiter, &unknown);
-        }
-        for waiting in self.reads.take_linearizable() {
-            self.reply_error(waiting.client, waiting.tag, &not_leader);
-        }
-    }
-
-    fn confirm_reads(&mut self) {
-        if let Some(context) = self.reads.start_confirmation()
-            && self.protocol.read(self.now, context).is_err()
-        {
-            let not_leader = self.not_leader();
-            for waiting in self.reads.take_linearizable() {
-                self.reply_error(waiting.client, waiting.tag, &not_leader);
-            }
-        }
-    }
-
     fn carry_out(&mut self, output: Output) -> Result<(), Error> {
         let Output { send, send_snapshot, snapshot_needed, persist, restored, committed, reads } = output;
         for (to, mut message) in send {
@@ -721,32 +410,6 @@ impl Replica {
         Ok(())
     }
 
-    fn deliver_events(&mut self) {
-        let (mut deliveries, mut ended) =
-            self.watches.advance(self.machine.history(), &|fault| self.repairs.loss(fault));
-        if self.watches.wait_for_files() {
-            self.repairs.retry_soon(self.now);
-        }
-        if self.now >= self.next_progress {
-            self.next_progress = self.now + self.options.progress_interval;
-            deliveries.extend(self.watches.progress());
-        }
-        let mut denied = BTreeMap::new();
-        for Delivery { watch: (client, tag), events, position } in deliveries {
-            match self.check_etcd_watch((client, tag)) {
-                Ok(()) => self.effects.push(Effect::Deliver { client, tag, events, position }),
-                Err(error) => {
-                    self.watches.sent(client, events.iter().map(|event| event.len()).sum());
-                    denied.insert((client, tag), error);
-                }
-            }
-        }
-        ended.extend(denied.into_iter().filter(|(watch, _)| self.watches.remove(*watch)));
-        for ((client, tag), error) in ended {
-            self.reply_error(client, tag, &error);
-        }
-    }
-
     fn fail(&mut self, error: Error) {
         if self.failed {
             return;
@@ -764,10 +427,4 @@ impl Replica {
 
 fn stopped() -> Error {
     Error::new(ErrorCode::Unavailable, "this replica has stopped permanently: use another one")
-}
-
-pub(crate) fn compacted() -> Error {
-    let message =
-        "the change history no longer contains this position: read the state again and watch from there";
-    Error::new(ErrorCode::Compacted, message)
 }
