@@ -136,8 +136,6 @@ fn dns_name(name: &str) -> Result<String, synod_types::Error> {
 enum Access {
     /// Authenticate clients by ServiceAccount token, and authorize each request with RBAC
     Rbac,
-    /// Deprecated name of `rbac`
-    Reviewed,
     /// Accept all requests
     None,
 }
@@ -146,8 +144,6 @@ enum Access {
 enum Tls {
     /// TLS with a certificate that the operator creates. Every pod can read the CA certificate from a ConfigMap
     Auto,
-    /// Deprecated name of `auto`
-    Made,
     /// Plain text, for development only
     None,
 }
@@ -179,11 +175,11 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
         image,
         controller_listen,
         controller_tls: match controller_tls {
-            Tls::Auto | Tls::Made => ControllerTls::Auto,
+            Tls::Auto => ControllerTls::Auto,
             Tls::None => ControllerTls::None,
         },
         access: match access {
-            Access::Rbac | Access::Reviewed => AccessMode::Rbac,
+            Access::Rbac => AccessMode::Rbac,
             Access::None => AccessMode::None,
         },
         atomix_2019_controller_listen,
