@@ -57,7 +57,8 @@ async fn open(
     let (frames, outbound) = mpsc::channel(4);
     let hello = Hello { group: GROUP.into(), partition: 0, client: "test".into() };
     frames.send(ClientFrame { hello: Some(hello), ..ClientFrame::default() }).await.unwrap();
-    let request = with_grant(ReceiverStream::new(outbound), Some(signed));
+    let mut request = with_grant(ReceiverStream::new(outbound), Some(signed));
+    request.metadata_mut().insert(synod_proto::CURRENT_IDS_METADATA, 1_u32.into());
     let mut replies = SessionClient::new(channel.clone()).stream(request).await.unwrap().into_inner();
     let end = async move {
         loop {

@@ -60,12 +60,7 @@ impl Call {
     /// Sets an entry. `expected` 0: any version, or no entry.
     async fn put(&mut self, put: synod::PutRequest) -> Result<Outcome, Status> {
         let key = put.key.clone();
-        let plain = synod::PutRequest { skip_if_equal: false, ..put.clone() };
-        let mut written = self.write(put, |services, request| Map::put(services, request)).await;
-        // The first feature level does not know the field, and always skips an equal value.
-        if written.as_ref().is_err_and(|status| code(status) == ErrorCode::NotSupported) {
-            written = self.write(plain, |services, request| Map::put(services, request)).await;
-        }
+        let written = self.write(put, |services, request| Map::put(services, request)).await;
         let Some(written) = unless(written, &[ErrorCode::Conflict])? else { return self.failed(&key).await };
         let synod::PutResponse { version, previous } = written.into_inner();
         let is_unchanged = previous.as_ref().is_some_and(|previous| previous.version == version);

@@ -143,7 +143,7 @@ impl Lease for Gateway {
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let caller = self.caller(&request)?.for_long_request();
         let LeaseTimeToLiveRequest { id, keys: with_keys } = request.into_inner();
-        // On a node of an earlier release, time passes only with writes.
+        // The response needs a revision, also if the lease does not exist.
         let now = caller.transact(TxnRequest::default()).await?;
         let mut response = LeaseTimeToLiveResponse { id, ttl: -1, ..Default::default() };
         response.header = now.header;

@@ -66,7 +66,7 @@ async fn values(gateway: &Gateway) -> Result<Values, Error> {
     let (replica, progress) = (keyspace.replica()?, keyspace.progress().await?);
     let state = ChangesRequest { after_revision: i64::MAX, ..Default::default() };
     let state: ChangesResponse = keyspace.read_here(Operation::KeyspaceChanges(state), Index(0)).await?;
-    // An unfit replica reads from its leader, and one of an earlier release lacks this query.
+    // An unfit replica reads from its leader, which might not respond.
     let keys = gateway.stored_state().await.map_or(0, |stored| stored.keys);
     Ok(Values {
         has_leader: replica.leader.is_some(),

@@ -98,7 +98,8 @@ pub struct Options {
 /// How a node serves it. The defaults are those of etcd, except that no web page can send requests.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The certificates of the port, as for [`Node::add_tls_gateway`]. A node with TLS uses them only if `access` is set.
+    /// The certificates of the port. They encrypt connections and verify the names of clients.
+    /// A node with TLS uses them only if `access` is set.
     pub tls_dir: Option<PathBuf>,
     /// Interval between the progress notifications of a watch without events. At least 100 ms apply.
     pub progress_interval: Duration,
@@ -128,7 +129,7 @@ pub enum FirstRevision {
     /// As in etcd.
     #[default]
     One,
-    /// Above those of all earlier keyspaces. Clients wait for feature level 4.
+    /// Above those of all earlier keyspaces.
     ByClock,
     /// By the clock from feature level 6 on, but an import still gets the revisions of its source.
     Provisional,
@@ -166,13 +167,7 @@ pub async fn serve(
     let gateway = Arc::new(gateway.with_settings(settings));
     let port = port::of(&gateway, address, options.history).await;
     let front = |routes| front::layer(routes, allowed_origins, address.ip().is_loopback());
-    node.add_gateway_on(port, |_| routes_of(gateway, options.history), front)
-}
-
-/// The routes that serve a keyspace. Must be called on a tokio runtime. Prefer [`serve`], which adds CORS, and HTTP statuses
-/// for unknown paths and rejected callers.
-pub fn routes(primitives: Primitives, options: Options) -> GatewayRoutes {
-    routes_of(Arc::new(Gateway::new(primitives, options.keyspace, options.port)), options.history)
+    node.add_gateway(port, |_| routes_of(gateway, options.history), front)
 }
 
 fn kv_server(gateway: Arc<Gateway>) -> KvServer<Gateway> {

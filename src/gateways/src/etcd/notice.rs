@@ -6,7 +6,6 @@ use futures::FutureExt as _;
 use synod_node::set_gateway_notice;
 use synod_proto::keyspace::v1::r#move::Stage;
 
-use super::FirstRevision;
 use super::caller::Gateway;
 use super::life::State;
 
@@ -24,31 +23,28 @@ pub(super) fn publish(gateway: &Arc<Gateway>) {
 async fn notice(gateway: Arc<Gateway>) -> String {
     let Some(state) = gateway.known_state().await else { return String::new() };
     let name = &gateway.name;
-    let text = match state {
+    match state {
         State::AwaitingImport if gateway.settings.await_import => {
-            "is awaiting an import, and rejects etcd clients: run `synod import etcd`"
+            format!(
+                "keyspace {name:?} is awaiting an import, and rejects etcd clients: run `synod import etcd`"
+            )
         }
-        State::AwaitingImport if gateway.settings.first_revision == FirstRevision::Provisional => {
-            return String::new();
-        }
-        State::AwaitingImport => {
-            "rejects etcd clients until the group has the feature level for revisionsByClock"
-        }
+        // The gateway is about to set the first revision.
+        State::AwaitingImport => String::new(),
         State::CatchingUp => {
             let progress = gateway.stored_state().await.ok().and_then(|stored| stored.progress);
             let stage = progress.map_or("unknown", |progress| describe(progress.stage()));
-            return format!(
+            format!(
                 "keyspace {name:?} is catching up with an etcd (stage {stage}), and rejects clients: finish or abort `synod import etcd`"
-            );
+            )
         }
         State::Frozen => {
-            return format!(
+            format!(
                 "keyspace {name:?} is frozen, and rejects writes: unless an etcd has taken over, run `synod keyspace unfreeze {name:?}`"
-            );
+            )
         }
-        State::Serving | State::Draining => return String::new(),
-    };
-    format!("keyspace {name:?} {text}")
+        State::Serving | State::Draining => String::new(),
+    }
 }
 
 const fn describe(stage: Stage) -> &'static str {

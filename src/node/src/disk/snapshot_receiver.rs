@@ -16,7 +16,6 @@ use synod_protocol::{Message as ReplicaMessage, SnapshotMetadata};
 use synod_replica::{Input, wire};
 use synod_storage::Piece;
 use synod_storage::snapshot::{SnapshotError, SnapshotId, SnapshotReceiver};
-use synod_storage::state::ChunkId;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 use tokio::time::timeout;
 use tonic::Streaming;
@@ -24,7 +23,7 @@ use tonic::Streaming;
 use crate::clock::SystemRandom;
 use crate::disk::pieces::PieceReader;
 use crate::disk::replica_dir::{CatchUp, ReplicaDirError, accept_snapshot};
-use crate::disk::snapshots::{blocking, file_ids, offered, snapshot_of};
+use crate::disk::snapshots::{blocking, offered, snapshot_of};
 use crate::host::Host;
 use crate::host::driver::Mail;
 use crate::host::handle::{ReplicaHandle, ReplicaStatus};
@@ -45,6 +44,7 @@ pub(crate) async fn receive(
         let text = "the first chunk of a snapshot must contain the message that offers it";
         return Err(Error::new(ErrorCode::Invalid, text));
     };
+    check_sender_version(first.serves_pieces)?;
     let handle = host.recipient(peer, &message)?;
     check_offer(&handle, &message)?;
     let (metadata, id) = (offered(&message)?, snapshot_of(&message)?);
@@ -58,7 +58,7 @@ pub(crate) async fn receive(
         let receiver = download(&handle, id, first.total_bytes, first.data, &mut chunks).await?;
         let message = wire::message_from_wire(message)?;
         let (host, handle) = (host.clone(), handle.clone());
-        blocking(move || install(&host, &handle, receiver, &metadata, message, first.serves_pieces)).await?
+        blocking(move || install(&host, &handle, receiver, &metadata, message)).await?
     };
     let result: Result<(), Error> = result.await;
     handle.note_received(offered_up_to, &result);
@@ -66,23 +66,22 @@ pub(crate) async fn receive(
     result
 }
 
-/// Returns the files of an offered snapshot that the sender must send: those that the replica does not have, unless it can read
-/// single values.
-pub(crate) async fn missing_files(
-    host: &Arc<Host>,
-    peer: &PeerIdentity,
-    offer: OfferFilesRequest,
-) -> Result<Bytes, Error> {
-    let (message, files) = (offer.message.unwrap_or_default(), file_ids(&offer.files)?);
+/// Checks that a replica would accept a snapshot now, so that the sender does not transfer it in vain.
+pub(crate) fn check_ready(host: &Host, peer: &PeerIdentity, offer: OfferFilesRequest) -> Result<(), Error> {
+    check_sender_version(offer.serves_pieces)?;
+    let message = offer.message.unwrap_or_default();
     let handle = host.recipient(peer, &message)?;
     check_offer(&handle, &message)?;
-    let _guard = handle.receiving.try_lock().map_err(|_| busy())?;
-    if offer.serves_pieces {
-        return Ok(Bytes::new());
+    handle.receiving.try_lock().map(drop).map_err(|_| busy())
+}
+
+/// A snapshot comes without its files, so the sender must serve their values.
+fn check_sender_version(serves_pieces: bool) -> Result<(), Error> {
+    if serves_pieces {
+        return Ok(());
     }
-    let store = handle.dir().snapshots()?;
-    let missing = blocking(move || store.missing_files(&files)).await?.map_err(ReplicaDirError::from)?;
-    Ok(ChunkId::encode_all(missing).into())
+    let message = "snapshot rejected: the sending node is too old: install Synod 0.1.3 or later on it";
+    Err(Error::new(ErrorCode::NotSupported, message))
 }
 
 fn busy() -> Error {
@@ -116,21 +115,17 @@ async fn download(
     let failed = |error: SnapshotError| Error::from(ReplicaDirError::from(error));
     let store = handle.dir().snapshots().map_err(Error::from)?;
     let mut receiver = store.receiver(id, total_bytes).map_err(failed)?;
-    let (mut data, mut file) = (first, None);
+    let mut data = first;
     loop {
-        let store = store.clone();
         let add = move || {
-            match file {
-                Some(file) => store.add_file(file, &data)?,
-                None => receiver.append(receiver.received_bytes(), &data)?,
-            }
+            receiver.append(receiver.received_bytes(), &data)?;
             Ok(receiver)
         };
         receiver = blocking(add).await?.map_err(failed)?;
         let late =
             || Error::new(ErrorCode::Timeout, "timeout while waiting for the next chunk of the snapshot");
         match timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(|_| late())? {
-            Ok(Some(chunk)) => (data, file) = (chunk.data, file_ids(&chunk.file)?.pop()),
+            Ok(Some(chunk)) => data = chunk.data,
             Ok(None) => return Ok(receiver),
             Err(status) => return Err(Error::new(ErrorCode::Unavailable, status.message().to_owned())),
         }
@@ -144,7 +139,6 @@ fn install(
     receiver: SnapshotReceiver,
     metadata: &SnapshotMetadata,
     message: ReplicaMessage,
-    serves_pieces: bool,
 ) -> Result<(), Error> {
     let own = match handle.status() {
         ReplicaStatus::Running(running) => {
@@ -161,8 +155,7 @@ fn install(
         Ok(values)
     };
     let own = own.and_then(Result::ok).flatten();
-    let catch_up =
-        serves_pieces.then(|| CatchUp { sender: message.from, own, free_bytes: host.free_bytes(), read });
+    let catch_up = CatchUp { sender: message.from, own, free_bytes: host.free_bytes(), read };
     let (store, history, bytes) =
         accept_snapshot(handle.dir(), receiver, metadata, (handle.group(), handle.partition()), catch_up)?;
     tracing::info!(replica = %handle.name(), log_index = %metadata.index, bytes, read_bytes, "snapshot received");

@@ -24,7 +24,7 @@ use crate::telemetry::metrics::SnapshotOperation;
 
 const CHUNK_BYTES: u32 = 512 << 10;
 
-/// How long a receiver can take to say which files it lacks. It checks those that it has.
+/// How long a receiver can take to answer an offer.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Saves a snapshot on its own thread and reports the result to the replica.
@@ -136,15 +136,14 @@ async fn replace_if_damaged(context: &DriverContext, inbox: &Inbox<Mail>, id: Op
     true
 }
 
-/// Sends a snapshot, and keeps its files until the receiver has read the values that it lacks. Release `feb2c603` requests whole
-/// files first instead. If the log has moved on meanwhile, the protocol offers a newer snapshot, which needs only the newer values.
+/// Sends a snapshot, and keeps its files until the receiver has read the values that it lacks. If the log has moved on
+/// meanwhile, the protocol offers a newer snapshot, which needs only the newer values.
 async fn stream(dir: &ReplicaDir, peers: &Peers, address: &str, message: Message) -> Result<(), Error> {
     let reader = Arc::new(dir.snapshot_to_send(snapshot_of(&message)?)?);
     let total_bytes = reader.file().bytes;
     let unreachable = |error| Error::new(ErrorCode::Unavailable, reason(&error));
     let mut client = peers::client(peers.dialer.connect(address).await.map_err(unreachable)?);
     let failed = |status| Error::from(synod_proto::types::v1::Error::from_status(&status));
-    let mut missing = Vec::new();
     if !reader.file_ids().is_empty() {
         let files = ChunkId::encode_all(reader.file_ids().iter().copied()).into();
         let offer = client.offer_files(OfferFilesRequest {
@@ -154,8 +153,7 @@ async fn stream(dir: &ReplicaDir, peers: &Peers, address: &str, message: Message
         });
         let silent =
             |_| Error::new(ErrorCode::Unavailable, "the receiver has not answered the offer of files");
-        let answer = tokio::time::timeout(OFFER_TIMEOUT, offer).await.map_err(silent)?;
-        missing = file_ids(&answer.map_err(failed)?.get_ref().missing)?;
+        tokio::time::timeout(OFFER_TIMEOUT, offer).await.map_err(silent)?.map_err(failed)?;
     }
     let (chunks, outbound) = mpsc::channel(2);
     let first = SnapshotChunk {
@@ -166,12 +164,13 @@ async fn stream(dir: &ReplicaDir, peers: &Peers, address: &str, message: Message
     };
     let _files = reader.clone();
     let reading = async move {
-        let (mut chunk, mut missing, mut offset) = (first, missing.into_iter(), 0);
+        let mut chunk = first;
+        let mut offset = 0;
         // The channel closes if the receiver rejects the snapshot. Its response contains the reason.
         while chunks.send(chunk).await.is_ok() && offset < total_bytes {
-            let (reader, file) = (reader.clone(), missing.next());
-            chunk = blocking(move || read_chunk(&reader, file, offset)).await??;
-            offset += if file.is_none() { chunk.data.len() as u64 } else { 0 };
+            let reader = reader.clone();
+            chunk = blocking(move || read_chunk(&reader, offset)).await??;
+            offset += chunk.data.len() as u64;
         }
         Ok::<_, Error>(())
     };
@@ -180,14 +179,13 @@ async fn stream(dir: &ReplicaDir, peers: &Peers, address: &str, message: Message
     answered.map(drop).map_err(failed)
 }
 
-/// Reads a file, or else the next part of the snapshot.
-fn read_chunk(reader: &SnapshotReader, file: Option<ChunkId>, offset: u64) -> Result<SnapshotChunk, Error> {
-    let data = file.map_or_else(|| reader.read_chunk(offset, CHUNK_BYTES), |file| reader.read_file(file));
-    let data = data.map_err(ReplicaDirError::from)?;
+/// Reads the next part of the snapshot.
+fn read_chunk(reader: &SnapshotReader, offset: u64) -> Result<SnapshotChunk, Error> {
+    let data = reader.read_chunk(offset, CHUNK_BYTES).map_err(ReplicaDirError::from)?;
     if data.is_empty() {
         return Err(Error::new(ErrorCode::Corrupt, "the snapshot file was truncated"));
     }
-    Ok(SnapshotChunk { data, file: ChunkId::encode_all(file).into(), ..SnapshotChunk::default() })
+    Ok(SnapshotChunk { data, ..SnapshotChunk::default() })
 }
 
 /// Decodes a list of files from a peer.

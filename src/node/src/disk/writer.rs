@@ -98,9 +98,8 @@ impl Writer {
         }
     }
 
-    /// Queues a write. Drops the write if the writer is closed. It `can_share` a sync if no earlier version will open the log.
-    /// If the disk `has_long_syncs`, the log is sealed later.
-    pub(crate) fn push(&self, write: Write, can_share: bool, has_long_syncs: bool) {
+    /// Queues a write. Drops the write if the writer is closed. If the disk `has_long_syncs`, the log is sealed later.
+    pub(crate) fn push(&self, write: Write, has_long_syncs: bool) {
         if self.is_closed {
             return;
         }
@@ -110,12 +109,12 @@ impl Writer {
         // Otherwise, a thread is about to take the queue.
         let is_first = queue.len() == 1;
         drop(queue);
-        if is_first && !(can_share && self.has_rounds() && self.rounds.request(&self.log)) {
+        if is_first && !(self.has_rounds() && self.rounds.request(&self.log)) {
             self.log.wake(Wake::Write);
         }
     }
 
-    /// Whether rounds sync this log together with others, if its writes can share a sync.
+    /// Whether rounds sync this log together with others.
     pub(crate) fn has_rounds(&self) -> bool {
         !self.log.is_space_short.load(Ordering::Relaxed) && self.rounds.are_enabled()
     }

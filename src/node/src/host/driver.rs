@@ -19,8 +19,8 @@ use synod_replica::{
 use synod_storage::Piece;
 use synod_types::space::{Space, Volume};
 use synod_types::{
-    Clock as _, Error, ErrorCode, EtcdPermission, Feature, Index, LogIndex, MemberId, Monotonic,
-    REDUCE_STATE, StatePressure, Term,
+    Clock as _, Error, ErrorCode, EtcdPermission, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE,
+    StatePressure, Term,
 };
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
@@ -136,7 +136,9 @@ impl Driver {
         runtime: &tokio::runtime::Handle,
     ) -> Self {
         let (unfit, epoch) = (replica.unfit(), epoch(replica.machine().store()).unwrap_or(0));
-        let (summary, receiver) = watch::channel(Summary { unfit, epoch, ..Summary::default() });
+        let awaits_raise = !replica.machine().is_served();
+        let (summary, receiver) =
+            watch::channel(Summary { unfit, awaits_raise, epoch, ..Summary::default() });
         let due = Arc::new(AtomicU64::new(u64::MAX));
         let metrics = context.metrics.clone();
         let (buffers, is_executing) = (context.buffers.clone(), Arc::new(AtomicBool::new(false)));
@@ -314,6 +316,7 @@ impl Worker {
         let effects = self.replica.flush(SystemClock.now());
         self.is_executing.store(false, Ordering::Relaxed);
         self.publish_fitness();
+        self.publish_level();
         self.publish_epoch();
         self.carry_out(effects);
         self.measure(begin, allowance.volume);
@@ -327,6 +330,13 @@ impl Worker {
         {
             self.epoch_read_at = applied;
             self.summary.send_if_modified(|summary| std::mem::replace(&mut summary.epoch, new) != new);
+        }
+    }
+
+    fn publish_level(&self) {
+        let awaits_raise = !self.replica.machine().is_served();
+        if self.summary.borrow().awaits_raise != awaits_raise {
+            self.summary.send_modify(|summary| summary.awaits_raise = awaits_raise);
         }
     }
 
@@ -360,7 +370,7 @@ impl Worker {
             }
             Mail::Input(input @ Input::Persisted(token)) => {
                 self.slow.write_finished(token);
-                let is_shared = self.can_share_syncs() && self.writer.has_rounds();
+                let is_shared = self.writer.has_rounds();
                 self.replica.handle(now, Input::Synced { took: self.context.metrics.last_sync(), is_shared });
                 self.replica.handle(now, input);
             }
@@ -430,7 +440,7 @@ impl Worker {
         let Some((_, origin)) = self.clients.get(&client) else { return };
         self.context.metrics.requests(requests.len(), bytes);
         self.requests += requests.len();
-        let name_of = |id| self.replica.name_of(client, id);
+        let name_of = |id| self.replica.name_of(id);
         if let Some(rejected) =
             self.audit.received(&self.context.name, (client, origin), &mut requests, name_of)
         {
@@ -438,8 +448,7 @@ impl Worker {
         }
         for request in requests {
             self.slow.received(client, &request, arrived);
-            self.accounts
-                .received((client, origin), &request, arrived, |id| stored_names(&self.replica, client, id));
+            self.accounts.received((client, origin), &request, arrived, |id| stored_names(&self.replica, id));
             self.replica.handle(now, Input::Request(client, request));
         }
     }
@@ -474,12 +483,9 @@ impl Worker {
                 Effect::Reply { client: backup::CLIENT, tag, body, .. } => {
                     self.backups.confirmed(tag, body, &self.replica);
                 }
-                Effect::Reply { client, tag, index, mut body } => {
-                    if let reply::Body::Error(error) = &mut body {
+                Effect::Reply { client, tag, index, body } => {
+                    if let reply::Body::Error(error) = &body {
                         self.context.metrics.error(error.code);
-                        if let Some(message) = synod_types::advise_certificate(&error.message) {
-                            error.message = message;
-                        }
                     }
                     self.slow.answered((client, tag), &body);
                     self.accounts.answered(
@@ -514,8 +520,7 @@ impl Worker {
     }
 
     fn log_access(&mut self, request: (ClientId, Tag), index: Index, body: Option<&reply::Body>) {
-        self.audit
-            .answered(&self.context.name, request, index, body, |id| self.replica.name_of(request.0, id));
+        self.audit.answered(&self.context.name, request, index, body, |id| self.replica.name_of(id));
     }
 
     /// Sends a full frame, so that the frames of a client stay small.
@@ -621,12 +626,8 @@ impl Worker {
         });
     }
 
-    fn can_share_syncs(&self) -> bool {
-        self.replica.machine().configuration().feature_level.has(Feature::Journal)
-    }
-
     fn write(&self, write: Write) {
-        self.writer.push(write, self.can_share_syncs(), self.replica.has_long_syncs());
+        self.writer.push(write, self.replica.has_long_syncs());
     }
 
     fn send(&self, to: MemberId, message: Message) {
@@ -731,6 +732,8 @@ pub(crate) struct Summary {
     pub(crate) previous_leader_silence: Duration,
     pub(crate) members: Vec<Member>,
     pub(crate) unfit: Option<Unfit>,
+    /// The partition is below the oldest level that this version serves. That lasts for as long as a node of 0.1.3 leads it.
+    pub(crate) awaits_raise: bool,
     pub(crate) needs_repair: bool,
     /// The number of the epoch, or 0. Updated before the replies of a step are sent.
     pub(crate) epoch: u64,
@@ -749,7 +752,8 @@ impl Summary {
 
     /// The address of the leader, if it must serve the clients of this replica. An unfit leader has found no better replica.
     pub(crate) fn substitute(&self) -> Option<&str> {
-        if self.leadership.role == Role::Leader || !self.unfit.is_some_and(Unfit::diverts_clients) {
+        let can_serve = !self.awaits_raise && !self.unfit.is_some_and(Unfit::diverts_clients);
+        if can_serve || self.leadership.role == Role::Leader {
             return None;
         }
         self.leader().map(|leader| leader.client_address.as_str())

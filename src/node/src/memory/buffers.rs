@@ -1,9 +1,10 @@
 //! The size of the buffers that the replicas of a node share. See [`synod_replica::buffer_bytes`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-// With `parking_lot`, the released `Buffers` would not be `RefUnwindSafe`.
-use std::sync::{Arc, Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// Sizes buffers by the limits of all states on a node. Cloning is cheap. Until a replica runs, buffers have their maximum size.
 #[derive(Clone, Debug, Default)]
@@ -29,7 +30,7 @@ impl Buffers {
 
     /// Sets the limit of a replica's state.
     pub(crate) fn set_state_bytes(&self, replica: &str, bytes: u64) {
-        let mut by_replica = self.0.by_replica.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_replica = self.0.by_replica.lock();
         by_replica.insert(replica.to_owned(), bytes);
         self.0.total.store(by_replica.values().copied().fold(0, u64::saturating_add), Ordering::Relaxed);
     }

@@ -1,10 +1,10 @@
 //! The ports of gateways: their certificates, who can use them, and when they open.
 
-use std::convert::{Infallible, identity};
+use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,54 +77,6 @@ pub struct LateBind {
 }
 
 impl Node {
-    /// Serves another protocol on a port of its own, with the certificates and permissions of the port for clients. `name`
-    /// is the name of the protocol. Returns the bound address.
-    ///
-    /// # Errors
-    /// [`StartError::Listen`].
-    pub async fn add_gateway(
-        &mut self,
-        address: SocketAddr,
-        name: &'static str,
-        routes: impl FnOnce(Primitives) -> GatewayRoutes,
-    ) -> Result<SocketAddr, StartError> {
-        self.add_gateway_with_front(address, name, None, routes, identity).await
-    }
-
-    /// As [`Node::add_gateway`], for a node without TLS: this port uses the files in `tls_dir`. They encrypt the connections and
-    /// verify the [names of clients](crate::client_common_name), but do not restrict access. A node with TLS ignores them.
-    ///
-    /// # Errors
-    /// [`StartError::Listen`] and [`StartError::Tls`].
-    pub async fn add_tls_gateway(
-        &mut self,
-        address: SocketAddr,
-        name: &'static str,
-        tls_dir: &Path,
-        routes: impl FnOnce(Primitives) -> GatewayRoutes,
-    ) -> Result<SocketAddr, StartError> {
-        self.add_gateway_with_front(address, name, Some(tls_dir), routes, identity).await
-    }
-
-    /// As [`Node::add_gateway`], or with `tls_dir` as [`Node::add_tls_gateway`]. `front` adds layers to all routes. They come
-    /// before the authentication, so they also see the calls that it rejects.
-    ///
-    /// # Errors
-    /// [`StartError::Listen`] and [`StartError::Tls`].
-    pub async fn add_gateway_with_front(
-        &mut self,
-        address: SocketAddr,
-        name: &'static str,
-        tls_dir: Option<&Path>,
-        routes: impl FnOnce(Primitives) -> GatewayRoutes,
-        front: impl FnOnce(axum::Router) -> axum::Router,
-    ) -> Result<SocketAddr, StartError> {
-        let tls =
-            tls_dir.filter(|_| self.tls.is_none()).map_or(PortTls::OfNode, |dir| PortTls::Own(dir.into()));
-        let port = GatewayPort { address, name, tls, access: None, late: None, shortcut: None };
-        self.add_gateway_on(port, routes, front)
-    }
-
     /// As [`Node::add_gateway`], for clients without encryption: everyone who can reach the port has all permissions,
     /// except for web pages.
     /// Several processes can share the port, which then distributes the connections between them.
@@ -201,20 +153,19 @@ impl Node {
             self.shutdown.subscribe(),
         );
     }
-}
 
-/// Internal methods.
-impl Node {
     /// The primitives of the group, for a gateway.
     pub fn primitives(&self) -> Primitives {
         Primitives(self.host.clone())
     }
 
-    /// As [`Node::add_gateway_with_front`], for a port with policies of its own. It might not be bound yet.
+    /// Serves another protocol on a port of its own, and returns its address. The port might not be bound yet.
+    ///
+    /// `front` adds layers to all routes. They come before the authentication, so they also see the calls that it rejects.
     ///
     /// # Errors
     /// [`StartError::Tls`], and [`StartError::Listen`], also for restricted access without TLS.
-    pub fn add_gateway_on(
+    pub fn add_gateway(
         &mut self,
         port: GatewayPort,
         routes: impl FnOnce(Primitives) -> GatewayRoutes,

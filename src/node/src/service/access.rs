@@ -10,8 +10,7 @@
 //! - A call without a valid grant or certificate reaches no service. Without TLS, clients cannot be authenticated, and
 //!   every call is accepted.
 //! - Grants are verified once per stream and renewal, and cached for unary calls. Nothing depends on the controller.
-//! - A node forwards the certificate of a client in the place of a grant. So the other node verifies the scope, too, and a node
-//!   that does not know such certificates rejects the call.
+//! - A node forwards the certificate of a client in the place of a grant. So the other node verifies the scope, too.
 //! - A replica of another partition of the group can only read the outcomes of map transactions, on a session stream.
 //! - Streams end when their grant expires or is revoked. For certificates, the TLS layer closes the connection instead.
 //! - The node that has admitted a call must still clean up after it. So only that node applies revocations, and it can use an

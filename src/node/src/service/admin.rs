@@ -25,13 +25,11 @@ use synod_proto::types::v1::{Limits as WireLimits, MemberRole};
 use synod_protocol as protocol;
 use synod_protocol::Swap;
 use synod_replica::machine::check_member;
-use synod_replica::{
-    Admin as Command, BootstrapConfiguration, Configuration, FIRST_LEVEL, Input, Status as CoreStatus,
-};
+use synod_replica::{Admin as Command, BootstrapConfiguration, Configuration, Input, Status as CoreStatus};
 use synod_types::space::Volume;
 use synod_types::{
-    Error, ErrorCode, EtcdPermission, Feature, FeatureLevel, Limits, LogIndex, LogTime, MemberId,
-    PartitionId, SlotTable, Term,
+    Error, ErrorCode, EtcdPermission, FeatureLevel, Limits, LogIndex, LogTime, MemberId, PartitionId,
+    SlotTable, Term,
 };
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -406,6 +404,10 @@ async fn blocking<T: Send + 'static>(
 /// Latest bootstrap time, in the year 2248. Indexes of a group start at this time, and need enough numbers above it.
 const BOOTSTRAPPED_MS_MAX: u64 = 1 << 43;
 
+/// The lowest level of `at_level`, which begins an epoch. A stored bootstrap configuration can name it, or no level. The leader
+/// then raises the partition before it serves.
+const AT_LEVEL_MIN: FeatureLevel = FeatureLevel(4);
+
 fn bootstrap_configuration(request: BootstrapRequest) -> Result<BootstrapConfiguration, Error> {
     let BootstrapRequest {
         group,
@@ -419,9 +421,9 @@ fn bootstrap_configuration(request: BootstrapRequest) -> Result<BootstrapConfigu
         at_level,
     } = request;
     let (feature_level, mut members) = match at_level {
-        None => (FIRST_LEVEL, members),
-        Some(it) if members.is_empty() && FeatureLevel(it.feature_level).has(Feature::Epochs) => {
-            (FeatureLevel(it.feature_level), it.members)
+        None => (FeatureLevel::FIRST, members),
+        Some(given) if members.is_empty() && FeatureLevel(given.feature_level) >= AT_LEVEL_MIN => {
+            (FeatureLevel(given.feature_level), given.members)
         }
         Some(_) => {
             let message = "invalid at_level: use at least feature level 4, and list the members only there";
@@ -606,9 +608,9 @@ const fn role(role: protocol::Role) -> Role {
     }
 }
 
-/// The response to an admin call on the client port, where release `cd5f0c6` sends it.
+/// The response to an admin call on the client port.
 pub(crate) async fn reject_on_client_port() -> axum::response::Response {
     let message =
-        "the client port does not serve administration: use the admin port, or update the Synod client";
+        "the client port does not serve administration: use the admin port, or install Synod 0.1.3 or later";
     status(Error::new(ErrorCode::NotSupported, message)).into_http()
 }

@@ -52,7 +52,7 @@ impl Chunks {
         let on_leader = async {
             let started = async { Self::of(client.stream_on_leader(*partition, body.clone()).await?).await };
             match started.await {
-                // The leader is unreachable, or of an earlier release that does not know this scan.
+                // The leader is unreachable, or it rejects the scan. The replica on this node can still serve or reject it.
                 Err(error) if error.reason().is_none() || error.code() == ErrorCode::Invalid => {
                     pending().await
                 }

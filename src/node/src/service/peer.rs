@@ -91,7 +91,7 @@ impl Peer for PeerService {
         request: Request<OfferFilesRequest>,
     ) -> Result<Response<OfferFilesResponse>, Status> {
         let peer = PeerIdentity::of(&request);
-        let missing = snapshot_receiver::missing_files(&self.host, &peer, request.into_inner()).await;
-        Ok(Response::new(OfferFilesResponse { missing: missing.map_err(status)? }))
+        snapshot_receiver::check_ready(&self.host, &peer, request.into_inner()).map_err(status)?;
+        Ok(Response::new(OfferFilesResponse {}))
     }
 }

@@ -14,13 +14,14 @@ use synod_proto::session::v1::{
     Open, OpenRequest, OpenResponse, Reply, ServerFrame, reply, request,
 };
 use synod_replica::machine::check_client_name;
-use synod_replica::{ClientId, Input, SMALL_REPLY_BYTES, Tag, Unfit, payload_bytes};
+use synod_replica::{ClientId, Input, SMALL_REPLY_BYTES, Tag, payload_bytes};
 use synod_types::{Error, ErrorCode, EtcdPermission};
 use tokio::sync::Notify;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::host::Host;
-use crate::host::driver::{Mail, Summary};
+use crate::host::driver::Mail;
 use crate::host::handle::Running;
 use crate::memory::outbox::{Outbox, OutboxReceiver, Outgoing, WeakOutbox, outbox};
 use crate::memory::streams::Requests;
@@ -64,9 +65,7 @@ impl SessionService {
         self.host.drain.admit_stream().map_err(status)?;
         let mut caller = Caller::of(request.extensions());
         let address = Peer::address_of(request.extensions()).map(|it| it.ip());
-        // A client of release `cd5f0c6` cannot authenticate.
-        let can_be_legacy = caller.is_unchecked() && !request.metadata().contains_key(CURRENT_IDS_METADATA);
-        let (_, extensions, mut frames) = request.into_parts();
+        let (metadata, extensions, mut frames) = request.into_parts();
         let mut first = frames.next().await.transpose()?.unwrap_or_default();
         let Some(Hello { group, partition, client }) = first.hello.take() else {
             let message = "the first frame of a session stream must contain a hello";
@@ -77,11 +76,12 @@ impl SessionService {
         if !only_outcomes {
             caller.check(&full_name, partition).map_err(status)?;
         }
+        check_current_ids(&metadata).map_err(status)?;
         // Other nodes search by themselves.
         let is_direct = only_outcomes || client == FORWARDER;
         let finds_leader = self.host.hosting().is_in_set || caller.has_scoped_certificate();
         let replica = match self.host.running(&group, partition) {
-            Ok(replica) if is_direct || can_be_legacy || replica.substitute().is_none() => replica,
+            Ok(replica) if is_direct || replica.substitute().is_none() => replica,
             Err(error) if is_direct || !finds_leader => return Err(status(error)),
             here => {
                 // Outside a set, other partitions do not accept the certificate of this node.
@@ -118,13 +118,9 @@ impl SessionService {
         let connection = Connection::new(self.host.clone(), replica, sender, origin, source, etcd, is_node);
         let replies = ReplyStream::new(receiver, connection.clone());
         caller.introduce(connection.client, &connection.replica);
-        if can_be_legacy {
-            connection.replica.send(Mail::Input(Input::LegacyClient(connection.client)));
-        }
         let authenticator = self.authenticator.clone();
         tokio::spawn(async move {
-            if let Err(reason) =
-                connection.serve(first, frames, caller, only_outcomes, can_be_legacy, &authenticator).await
+            if let Err(reason) = connection.serve(first, frames, caller, only_outcomes, &authenticator).await
             {
                 // The reason can be set only here.
                 let _ = connection.flow.end.set(reason);
@@ -133,6 +129,18 @@ impl SessionService {
         });
         Ok(response(replies, partitions))
     }
+}
+
+/// Rejects the first clients. Their primitive IDs name other primitives here, so they would read existing data as empty.
+fn check_current_ids(metadata: &MetadataMap) -> Result<(), Error> {
+    if metadata.contains_key(CURRENT_IDS_METADATA) {
+        return Ok(());
+    }
+    let message = format!(
+        "the client is too old, because its session stream lacks the metadata \"{CURRENT_IDS_METADATA}\": rebuild the \
+         program with synod-client 0.1.3 or later"
+    );
+    Err(Error::new(ErrorCode::NotSupported, message))
 }
 
 fn response(replies: ReplyStream, partitions: u32) -> Response<ReplyStream> {
@@ -245,16 +253,11 @@ impl Connection {
         mut frames: Requests<ClientFrame>,
         mut caller: Caller,
         only_outcomes: bool,
-        can_be_legacy: bool,
         authenticator: &Authenticator,
     ) -> Result<(), Status> {
         let mut expired = Box::pin(caller.expired());
         let mut cut_off = Box::pin(until_cut_off(self.replica.summary()));
-        // The next stream of a legacy client is not relayed, and this node might be the only one that it knows.
-        let must_leave = move |it: &Summary| {
-            has_substitute(it) && !(can_be_legacy && it.unfit.is_some_and(Unfit::keeps_up))
-        };
-        let (mut unfit, mut reads_here) = (until(self.replica.summary(), must_leave).boxed(), false);
+        let (mut unfit, mut reads_here) = (until(self.replica.summary(), has_substitute).boxed(), false);
         self.note_callers(&first);
         let (ClientFrame { mut requests, mut trace_ids, .. }, mut has_watch) = (first, false);
         loop {

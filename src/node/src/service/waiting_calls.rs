@@ -16,7 +16,7 @@ use futures::future::{
 };
 use http_body_util::BodyExt as _;
 use parking_lot::Mutex;
-use synod_types::{Error, ErrorCode};
+use synod_types::Reason;
 
 use crate::net::tls::Peer;
 use crate::service::status;
@@ -51,7 +51,7 @@ impl WaitingCalls {
                 "too many watches and waiting calls on one connection: at most {WAITING_MAX}. Watch a prefix instead of \
                  single keys, or use another client"
             );
-            let rejected = status(Error::new(ErrorCode::ResourceExhausted, message)).into_http();
+            let rejected = status(Reason::TooManyRequests.error(message)).into_http();
             return future::ok(rejected).boxed().right_future();
         };
         let hold = move |body: Body| {

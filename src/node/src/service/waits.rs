@@ -1,8 +1,7 @@
 //! The receives and fetches that wait through one session stream. The node withdraws them when the stream ends, so that a
 //! client that is gone gets no message. A client that connects again sees that its wait has ended, and repeats it.
 //!
-//! The withdrawal is a best effort. It needs feature level 2, and this replica must still lead. Otherwise, a wait ends with its
-//! session.
+//! The withdrawal is a best effort. This replica must still lead. Otherwise, a wait ends with its session.
 
 use std::collections::BTreeMap;
 

@@ -41,8 +41,6 @@ pub(super) struct Labels {
 struct ErrorLabels {
     group: String,
     partition: u32,
-    /// The deprecated name of `code`.
-    detail: &'static str,
     code: &'static str,
 }
 
@@ -51,8 +49,6 @@ struct ErrorLabels {
 struct SnapshotLabels {
     group: String,
     partition: u32,
-    /// The deprecated name of `operation`.
-    detail: &'static str,
     operation: &'static str,
 }
 
@@ -275,23 +271,6 @@ impl Metrics {
         let help = "Resident memory of the process";
         registry.register_with_unit("node_resident_memory", help, Unit::Bytes, self.resident.clone());
         registry.register_collector(Box::new(self.ledger.clone()));
-        self.register_deprecated(&mut registry);
-    }
-
-    /// Also serves metrics under the names that they had in release cd5f0c6.
-    fn register_deprecated(&self, registry: &mut Registry) {
-        let help = |name: &str| format!("Deprecated name of synod_{name}");
-        let failures = self.handshake_failures.clone();
-        registry.register("node_connections_refused", help("node_handshake_failures_total"), failures);
-        registry.register("node_peer_links", help("node_peer_connections"), self.peer_connections.clone());
-        let failures = self.peer_connection_failures.clone();
-        registry.register("node_peer_links_lost", help("node_peer_connection_failures_total"), failures);
-        let dropped = self.peer_messages_dropped.clone();
-        registry.register("node_peer_messages_lost", help("node_peer_messages_dropped_total"), dropped);
-        let Families { queue_length, step_seconds, .. } = &self.replicas;
-        registry.register("replica_mailbox_items", help("replica_queue_length"), queue_length.clone());
-        let steps = step_seconds.clone();
-        registry.register_with_unit("replica_turn", help("replica_step_seconds"), Unit::Seconds, steps);
     }
 
     /// Adds the expiry of the node's certificate.
@@ -514,12 +493,12 @@ impl ReplicaMetrics {
 
     fn error_labels(&self, code: &'static str) -> ErrorLabels {
         let Labels { group, partition } = self.labels.clone();
-        ErrorLabels { group, partition, detail: code, code }
+        ErrorLabels { group, partition, code }
     }
 
     fn snapshot_labels(&self, operation: SnapshotOperation) -> SnapshotLabels {
         let Labels { group, partition } = self.labels.clone();
-        SnapshotLabels { group, partition, detail: operation.as_str(), operation: operation.as_str() }
+        SnapshotLabels { group, partition, operation: operation.as_str() }
     }
 }
 
@@ -532,7 +511,7 @@ mod tests {
         Raft, {self},
     };
     use synod_replica::machine::Machine;
-    use synod_replica::{BootstrapConfiguration, Configuration, FIRST_LEVEL, Features, History, Options};
+    use synod_replica::{BootstrapConfiguration, Configuration, Features, History, Options};
     use synod_storage::state::MemoryStore;
     use synod_types::{Error, Limits, LogTime, MemberId, Monotonic, PartitionId, SlotTable};
 
@@ -545,7 +524,7 @@ mod tests {
             limits: Limits::default(),
             placement: Placement { partition: PartitionId(0), slots: SlotTable::new(1).unwrap() },
             bootstrapped_at: LogTime(1_000_000),
-            feature_level: FIRST_LEVEL,
+            feature_level: synod_types::FeatureLevel::OLDEST_SERVED,
         };
         let members = vec![Member { id: member.get(), node: "node-0".into(), ..Member::default() }];
         let bootstrap = BootstrapConfiguration { configuration, members, accept_quorum: 0 };

@@ -98,7 +98,8 @@ async fn bug_client_without_a_certificate_cannot_pass_for_a_node() {
         ..Default::default()
     };
     let frames = futures::StreamExt::chain(futures::stream::iter([frame]), futures::stream::pending());
-    let mut replies = SessionClient::new(anonymous).stream(frames).await.unwrap().into_inner();
+    let mut replies =
+        SessionClient::new(anonymous).stream(synod_proto::session_stream(frames)).await.unwrap().into_inner();
     replies.message().await.unwrap().unwrap();
     eventually("the client has its own address", async || {
         let top = LoadClient::new(cluster.channel(0).await).top(TopRequest::default()).await.unwrap();

@@ -197,7 +197,7 @@ async fn leadership_is_not_handed_over_during_an_export() {
     assert_eq!(eventually("the export has ended", hand_over).await, other.get());
 }
 
-/// Every released program repeats the call after this error, but not after one in the stream.
+/// Programs repeat the call after this error, but not after one in the stream.
 #[tokio::test]
 async fn export_does_not_begin_during_a_transfer() {
     let cluster = Cluster::of_partitions(3, 1).await;

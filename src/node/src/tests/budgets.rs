@@ -29,7 +29,7 @@ async fn stream(
     let hello = Hello { group: GROUP.into(), partition: 0, client: client.into() };
     sender.send(ClientFrame { hello: Some(hello), requests, ..Default::default() }).await.unwrap();
     let mut client = SessionClient::new(cluster.channel(0).await).max_decoding_message_size(4 << 20);
-    let replies = client.stream(ReceiverStream::new(frames)).await?.into_inner();
+    let replies = client.stream(synod_proto::session_stream(ReceiverStream::new(frames))).await?.into_inner();
     Ok((sender, replies))
 }
 
@@ -110,8 +110,8 @@ async fn full_inbox_rejects_large_requests_first_and_keep_alives_last() {
     let host = &cluster.nodes[&0].host;
     let replica = host.running(GROUP, 0).unwrap();
     // Holds a replica that has a thread of its own. On this thread, it cannot run until the test waits.
-    let (release, released) = std::sync::mpsc::channel::<()>();
-    replica.send(Mail::Inspect(Box::new(move |_| assert!(released.recv().is_err()))));
+    let (resume, resumed) = std::sync::mpsc::channel::<()>();
+    replica.send(Mail::Inspect(Box::new(move |_| assert!(resumed.recv().is_err()))));
     let client = host.next_client();
     let accepts = |body: &Body| {
         replica.send_requests(client, vec![Request { tag: 1, body: Some(body.clone()) }]).is_ok()
@@ -122,7 +122,7 @@ async fn full_inbox_rejects_large_requests_first_and_keep_alives_last() {
         assert!((1..100_000).contains(&accepted), "{accepted}");
     }
     assert!(accepts(&Body::KeepAlive(Default::default())));
-    drop(release);
+    drop(resume);
 }
 
 #[tokio::test]

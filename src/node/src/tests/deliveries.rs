@@ -105,11 +105,10 @@ async fn start_workers(node: &Channel, round: usize, seen: mpsc::UnboundedSender
     }
 }
 
-/// At the first feature level, a node cannot undo a delivery.
 #[tokio::test]
 async fn bug_stopping_node_sends_every_message_that_it_has_taken() {
     let cluster = Cluster::default().with_config(|config| config.raft.election_ticks *= 3);
-    let mut cluster = cluster.at_first_level().started(3).await.bootstrapped(1).await;
+    let mut cluster = cluster.started(3).await.bootstrapped(1).await;
     let mut receipts = BTreeSet::new();
     for round in 0..by_effort(2, 12) {
         // The leader and a follower stop in turn.

@@ -29,16 +29,12 @@ const NAMES: [&str; 86] = [
     "synod_node_certificate_expiry_timestamp_seconds",
     "synod_node_connections",
     "synod_node_connections_displaced",
-    "synod_node_connections_refused",
     "synod_node_etcd_port_missing",
     "synod_node_handshake_failures",
     "synod_node_log_lines_dropped",
     "synod_node_peer_connection_failures",
     "synod_node_peer_connections",
-    "synod_node_peer_links",
-    "synod_node_peer_links_lost",
     "synod_node_peer_messages_dropped",
-    "synod_node_peer_messages_lost",
     "synod_node_rejected_incomplete_requests",
     "synod_node_resident_memory_bytes",
     "synod_node_revocations",
@@ -66,7 +62,6 @@ const NAMES: [&str; 86] = [
     "synod_replica_log_bytes",
     "synod_replica_log_sync_seconds",
     "synod_replica_lost_pieces",
-    "synod_replica_mailbox_items",
     "synod_replica_member_ready",
     "synod_replica_message_bytes",
     "synod_replica_message_limit_bytes",
@@ -89,7 +84,6 @@ const NAMES: [&str; 86] = [
     "synod_replica_store_writes",
     "synod_replica_swapping",
     "synod_replica_term",
-    "synod_replica_turn_seconds",
     "synod_replica_unfit",
     "synod_replica_volume_limit_bytes",
     "synod_replica_volume_reserve_bytes",
@@ -277,9 +271,9 @@ fn node_is_live_but_not_ready_while_it_loads_its_data() {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().max_blocking_threads(1).build().unwrap();
     runtime.block_on(async {
-        // Data is loaded by a blocking task. The only thread for these is busy until `release` is dropped.
-        let (release, released) = std::sync::mpsc::channel::<()>();
-        let busy = tokio::task::spawn_blocking(move || released.recv());
+        // Data is loaded by a blocking task. The only thread for these is busy until `resume` is dropped.
+        let (resume, resumed) = std::sync::mpsc::channel::<()>();
+        let busy = tokio::task::spawn_blocking(move || resumed.recv());
         let cluster = Cluster::default();
         let reserved = synod_harness::ports::hold(cluster.address);
         let metrics = reserved.local_addr().unwrap();
@@ -290,7 +284,7 @@ fn node_is_live_but_not_ready_while_it_loads_its_data() {
                 .await;
         let ready = http::get(metrics, "/readyz").await.unwrap();
         assert!(!starting.is_finished());
-        drop(release);
+        drop(resume);
         assert!(busy.await.unwrap().is_err());
         starting.await.unwrap().unwrap().stop().await;
         assert_eq!((live.status, live.body.as_str()), (200, "ok\n"));

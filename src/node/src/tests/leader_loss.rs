@@ -225,7 +225,9 @@ async fn all_waiting_calls_end_on_a_node_that_is_cut_off() {
     let follow = group.follow(group::FollowRequest { primitive: named("k"), ..Default::default() }).await;
     let watch = session::Request { tag: 1, body: Some(request::Body::Watch(Default::default())) };
     let frame = ClientFrame { hello: Some(Default::default()), requests: vec![watch], ..Default::default() };
-    let session = SessionClient::new(node).stream(stream::iter([frame]).chain(stream::pending())).await;
+    let session = SessionClient::new(node)
+        .stream(synod_proto::session_stream(stream::iter([frame]).chain(stream::pending())))
+        .await;
     cluster.stop(1).await;
     cluster.stop(2).await;
     let write = patient(IncrementRequest { primitive: named("c"), delta: 1, wrap: false });

@@ -49,7 +49,7 @@ async fn call_for_one_partition_must_name_it_if_there_are_several() {
 
 #[tokio::test]
 async fn partition_0_is_cleared_at_an_earlier_feature_level() {
-    let cluster = Cluster::default().at_first_level().started(1).await.bootstrapped(2).await;
+    let cluster = Cluster::default().at_oldest_level().started(1).await.bootstrapped(2).await;
     let mut maps = MapClient::new(cluster.channel(0).await);
     for key in KEYS {
         maps.put(put(named("m"), key)).await.unwrap();

@@ -30,7 +30,11 @@ impl Stream {
         let hello = Hello { group: String::new(), partition: 0, client: "test".into() };
         frames.send(ClientFrame { hello: Some(hello), ..Default::default() }).await.unwrap();
         let mut client = SessionClient::new(channel);
-        let answers = client.stream(ReceiverStream::new(outbound)).await.unwrap().into_inner();
+        let answers = client
+            .stream(synod_proto::session_stream(ReceiverStream::new(outbound)))
+            .await
+            .unwrap()
+            .into_inner();
         Self { frames, answers, tag: 0 }
     }
 
@@ -190,13 +194,14 @@ async fn bootstrap_starts_at_a_level_that_has_epochs_and_that_the_node_supports(
         (request(3, Vec::new()), ErrorCode::Invalid),
         (request(4, members.clone()), ErrorCode::Invalid),
         (request(u32::MAX, Vec::new()), ErrorCode::NotSupported),
-        // This is what an older node decodes.
+        // No members.
         (BootstrapRequest { at_level: None, ..request(4, Vec::new()) }, ErrorCode::Invalid),
     ] {
         assert_eq!(code(&cluster.admin(0).await.bootstrap(request).await.unwrap_err()), expected);
     }
     cluster.admin(0).await.bootstrap(request(4, Vec::new())).await.unwrap();
-    assert_eq!(cluster.replicas(0).await[0].feature_level, 4);
+    let served = synod_types::FeatureLevel::OLDEST_SERVED.get();
+    cluster.until(0, "has raised its level", |replica| replica.feature_level == served).await;
 }
 
 #[tokio::test]

@@ -33,12 +33,7 @@ async fn increment_all(cluster: &Cluster) -> i64 {
 }
 
 async fn with_journal() -> Cluster {
-    let cluster = Cluster::default().at_first_level().started(1).await.bootstrapped(PARTITIONS).await;
-    for _ in 0..10 {
-        increment_all(&cluster).await;
-    }
-    assert!(!data_dir(&cluster).join("journal").exists(), "a release can open the logs at its feature level");
-    cluster.raise_feature_level().await;
+    let cluster = Cluster::default().at_oldest_level().started(1).await.bootstrapped(PARTITIONS).await;
     eventually("all logs have joined", async || {
         increment_all(&cluster).await > 0 && members(&data_dir(&cluster)) == PARTITIONS
     })

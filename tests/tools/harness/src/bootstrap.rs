@@ -58,8 +58,9 @@ pub struct Bootstrap {
     pub limits: Option<Limits>,
     /// The time from which indexes start.
     pub bootstrapped_ms: u64,
-    /// Whether partitions start at the first feature level, as those of older releases did. Defaults to the latest level.
-    pub is_first_level: bool,
+    /// The level at which partitions start. Defaults to the latest one. A leader of this version raises a level that it does not
+    /// serve.
+    pub feature_level: FeatureLevel,
 }
 
 impl Default for Bootstrap {
@@ -69,7 +70,7 @@ impl Default for Bootstrap {
             partitions: 1,
             limits: None,
             bootstrapped_ms: 1_700_000_000_000,
-            is_first_level: false,
+            feature_level: FeatureLevel::LATEST,
         }
     }
 }
@@ -85,11 +86,11 @@ impl Bootstrap {
 
     /// The request that each initial member of a partition receives.
     pub fn request(&self, partition: u32, members: Vec<Member>) -> BootstrapRequest {
-        let Self { group, partitions, limits, bootstrapped_ms, is_first_level } = self.clone();
-        let (members, at_level) = if is_first_level {
+        let Self { group, partitions, limits, bootstrapped_ms, feature_level } = self.clone();
+        let (members, at_level) = if feature_level == FeatureLevel::FIRST {
             (members, None)
         } else {
-            (Vec::new(), Some(AtLevel { feature_level: FeatureLevel::LATEST.get(), members }))
+            (Vec::new(), Some(AtLevel { feature_level: feature_level.get(), members }))
         };
         let slots = slot_count(partitions).unwrap();
         BootstrapRequest {

@@ -67,9 +67,9 @@ impl<N: TestNode> GroupOf<N> {
         Self::new(size).await.bootstrapped(partitions).await
     }
 
-    /// Partitions that are bootstrapped from now on have the first feature level instead of the latest one.
-    pub fn at_first_level(mut self) -> Self {
-        self.settings.is_first_level = true;
+    /// Partitions that are bootstrapped from now on have the oldest level that is served, instead of the latest one.
+    pub fn at_oldest_level(mut self) -> Self {
+        self.settings.feature_level = synod_types::FeatureLevel::OLDEST_SERVED;
         self
     }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! let group = Group::of_partitions(3, 1).await;
 //! let group = Group::default().with_tls("synod://default/sample/0").started(1).await.bootstrapped(1).await;
-//! let group = Group::default().at_first_level().started(1).await.bootstrapped(1).await;
+//! let group = Group::default().at_oldest_level().started(1).await.bootstrapped(1).await;
 //! eventually("the node is ready", async || check(http::get(address, "/readyz").await?, |it| it.status == 200)).await;
 //! ```
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]

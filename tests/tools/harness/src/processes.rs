@@ -82,7 +82,6 @@ impl NodeProcess {
         let ports = [("client", client), ("peer", peer), ("admin", admin), ("metrics", metrics)];
         program.args(ports.map(|(port, address)| format!("--{port}-listen={address}")));
         if place.tls_dir.is_none() {
-            // Not as an option, because the program can be that of an earlier release.
             program.env("SYNOD_PLAIN_TEXT", "true");
         }
         program.args(place.tls_dir.map(|dir| format!("--tls-dir={}", dir.display()))).args(arguments);

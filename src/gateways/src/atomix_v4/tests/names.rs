@@ -23,7 +23,7 @@ fn add(name: &str) -> set::v1::AddRequest {
 #[tokio::test]
 async fn map_and_set_with_the_same_name_keep_their_own_data() {
     let server = Server::start().await;
-    // The releases store a primitive under its name, as Synod clients do.
+    // Stored data can have a primitive under its name, as Synod clients do.
     server.group.set("old").add("stored").await.unwrap();
     let (mut maps, mut sets) = (MapClient::new(server.connect()), SetClient::new(server.connect()));
     for name in ["old", "new"] {

@@ -195,13 +195,11 @@ async fn frozen_keyspace_serves_reads_and_keeps_its_watches() {
 }
 
 #[tokio::test]
-async fn revisions_by_clock_wait_for_the_feature_level() {
-    let group = Group::default().at_first_level().started(1).await.bootstrapped(1).await;
+async fn revisions_by_clock_start_without_a_client() {
+    let group = Group::default().at_oldest_level().started(1).await.bootstrapped(1).await;
     let server =
         start(group, Settings { first_revision: crate::etcd::FirstRevision::ByClock, ..Settings::default() })
             .await;
-    assert_rejects_all(&server, AWAITING).await;
-    server.group.raise_feature_level().await;
     let health = async || check(http::get(server.address, "/health").await.unwrap(), |it| it.status == 200);
     eventually("the gateway skips revisions without a client", health).await;
     let revision = server.clients().put("", "a").await.unwrap();

@@ -55,7 +55,7 @@ impl Server {
         let gateway = Arc::new(Gateway::new(primitives.clone(), options().keyspace, options().port));
         let port = super::port::of(&gateway, any, None).await;
         let front = |routes| super::front::layer(routes, Vec::new(), false);
-        let address = node.add_gateway_on(port, |_| routes_of(gateway, None), front).unwrap();
+        let address = node.add_gateway(port, |_| routes_of(gateway, None), front).unwrap();
         Self { group, address, primitives }
     }
 

@@ -51,7 +51,11 @@ fn clients(endpoint: Endpoint) -> Clients {
 async fn session(endpoint: Endpoint) -> Result<(), Code> {
     let hello = Some(Hello { group: GROUP.into(), ..Default::default() });
     let frames = stream::iter([ClientFrame { hello, ..Default::default() }]);
-    SessionClient::new(endpoint.connect_lazy()).stream(frames).await.map(drop).map_err(|it| it.code())
+    SessionClient::new(endpoint.connect_lazy())
+        .stream(synod_proto::session_stream(frames))
+        .await
+        .map(drop)
+        .map_err(|it| it.code())
 }
 
 #[tokio::test]
@@ -82,8 +86,8 @@ async fn own_ca_admits_its_clients_only_to_this_port_and_is_reloaded() {
     let (ca, dir) = (Certificates::for_host(group.address), group.dir.path().join("etcd-tls"));
     ca.write(&dir, &[]);
     let settings = Settings { tls_dir: Some(dir.clone()), ..Settings::default() };
-    let released = open(&mut group, node, 0, settings.clone()).await.unwrap();
-    clients(group.endpoint(released)).with_users().await;
+    let own_port = open(&mut group, node, 0, settings.clone()).await.unwrap();
+    clients(group.endpoint(own_port)).with_users().await;
 
     let settings = Settings { access: Some(ClientAccess::Restricted), ..settings };
     let address = open(&mut group, node, 0, settings).await.unwrap();

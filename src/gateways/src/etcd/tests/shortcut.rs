@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use axum::http::header::DATE;
 use axum::http::{HeaderMap, Request};
@@ -10,12 +11,14 @@ use futures::stream;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::Frame;
 use synod_harness::{endpoint, soon};
+use synod_node::{GatewayPort, PortTls};
 use tonic::body::Body;
 use tonic::transport::Channel;
 use tower::ServiceExt as _;
 
 use super::{Server, options};
-use crate::etcd::{front, routes};
+use crate::etcd::caller::Gateway;
+use crate::etcd::{front, routes_of};
 
 const RANGE: &[u8] = b"\0\0\0\0\x03\x0a\x01a";
 
@@ -54,8 +57,17 @@ async fn shortcut_and_router_give_the_same_responses() {
     server.clients().put("", "a").await.unwrap();
     let (node, any) = (server.group.nodes.get_mut(&0).unwrap(), SocketAddr::new(server.address.ip(), 0));
     let front = |routes| front::layer(routes, Vec::new(), false);
-    let plain = node.add_gateway_with_front(any, "etcd", None, |it| routes(it, options()), front);
-    let plain = endpoint(plain.await.unwrap()).connect_lazy();
+    let gateway = Arc::new(Gateway::new(node.primitives(), options().keyspace, options().port));
+    let port = GatewayPort {
+        address: any,
+        name: "etcd",
+        tls: PortTls::OfNode,
+        access: None,
+        late: None,
+        shortcut: None,
+    };
+    let plain = node.add_gateway(port, |_| routes_of(gateway, None), front).unwrap();
+    let plain = endpoint(plain).connect_lazy();
     let short = endpoint(server.address).connect_lazy();
     // Missing, empty, incomplete, invalid, compressed and too large. None changes the revision.
     let bodies: [&[u8]; 6] =

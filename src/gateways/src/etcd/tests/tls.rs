@@ -143,8 +143,9 @@ async fn certificate_for_etcd_clients_works_only_on_their_port_and_for_its_group
             hello: Some(Hello { group: GROUP.into(), ..Default::default() }),
             ..Default::default()
         };
-        let session =
-            SessionClient::new(channel(node.client_address())).stream(tokio_stream::iter([hello])).await;
+        let session = SessionClient::new(channel(node.client_address()))
+            .stream(synod_proto::session_stream(tokio_stream::iter([hello])))
+            .await;
         assert_eq!(session.err().map(|it| it.code()), (!is_accepted).then_some(Code::PermissionDenied));
         let peer = PeerClient::new(channel(node.peer_address())).stream(tokio_stream::empty::<Frame>()).await;
         assert_eq!(peer.is_ok(), is_accepted);

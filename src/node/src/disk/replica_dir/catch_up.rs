@@ -29,8 +29,7 @@ pub struct CatchUp<'a> {
 /// Reads pieces from the member with a peer address. A value is empty if the member has no intact copy.
 type ReadPieces<'a> = dyn FnMut(&str, &[Piece]) -> Result<Vec<Bytes>, Error> + 'a;
 
-/// Makes a received snapshot durable, checks it against the offer, and loads it. Returns its size, too. Without
-/// `catch_up`, the files that it refers to must have been received.
+/// Makes a received snapshot durable, checks it against the offer, and loads it. Returns its size, too.
 ///
 /// # Errors
 /// If the snapshot is damaged or does not match the offer, or the disk or the sender fails. Another attempt continues with
@@ -40,10 +39,10 @@ pub fn accept_snapshot(
     receiver: SnapshotReceiver,
     offered: &SnapshotMetadata,
     of: (&str, u32),
-    catch_up: Option<CatchUp<'_>>,
+    catch_up: CatchUp<'_>,
 ) -> Result<(MemoryStore, History, u64), ReplicaDirError> {
     let reader = open_foreign(&receiver)?;
-    let Some(catch_up) = catch_up.filter(|_| !reader.file_ids().is_empty()) else {
+    if reader.file_ids().is_empty() {
         // An offer can arrive twice. The log then already depends on this snapshot.
         let was_stored = dir.snapshots()?.list()?.contains(&reader.meta().id);
         let file = receiver.finish()?;
@@ -52,7 +51,7 @@ pub fn accept_snapshot(
             dir.snapshots()?.remove(file.id)?;
         }
         return loaded.map(|(store, history)| (store, history, file.bytes));
-    };
+    }
     let (mut store, history) = dir.load_state(&reader)?;
     drop((reader, receiver));
     let machine = Machine::load(Box::new(store.clone()), history.clone(), dir.features)?;
@@ -72,7 +71,7 @@ pub fn accept_snapshot(
     }
     store.set_file_tables(own)?;
     if store.hash() != hash {
-        return Err(Fault("the state differs from the snapshot that was received".to_owned()).into());
+        return Err(Fault::new("the state differs from the snapshot that was received".to_owned()).into());
     }
     let job = SnapshotJob { metadata: offered.clone(), state: store.snapshot(), history: history.clone() };
     let bytes = dir.save(job, false, || {}).map_err(ReplicaDirError::of_saving)?;

@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use synod_protocol::{HardState, SnapshotMetadata, Start};
-use synod_replica::machine::{Machine, feature_level_of, migration};
+use synod_replica::machine::{Machine, migration};
 use synod_replica::{
     BootstrapConfiguration, Features, History, PersistedState, Replayed, SnapshotJob, recover,
 };
@@ -42,7 +42,7 @@ use synod_storage::wal::{
     Batch, SnapshotMark, Wal, WalError, WalOptions, {self},
 };
 use synod_storage::{DamagedFiles, newest_despite_files, preload_newest};
-use synod_types::{Error, ErrorCode, Feature, LogIndex, MemberId, Random};
+use synod_types::{Error, ErrorCode, LogIndex, MemberId, Random};
 
 pub use self::catch_up::{CatchUp, accept_snapshot};
 use self::damage::Findings;
@@ -475,12 +475,7 @@ impl ReplicaDir {
         let store = self.snapshots()?;
         let id = SnapshotId { index: metadata.index, term: metadata.term };
         let meta = SnapshotMeta { id, header: bytes::Bytes::new() };
-        // Until the level is raised, the previous release must be able to read the snapshot.
-        let level = feature_level_of(&*state)?;
-        let mut writer = match level {
-            Some(level) if level.has(Feature::SnapshotsWithFiles) => store.writer_with_files(&meta, state)?,
-            _ => store.writer(&meta, state)?,
-        };
+        let mut writer = store.writer(&meta, state)?;
         for (key, value) in history.records() {
             writer.section(HISTORY_SECTION, &key, &value)?;
         }
@@ -488,10 +483,8 @@ impl ReplicaDir {
             let (key, value) = record.map_err(SnapshotError::from)?;
             writer.section(PAYLOADS_SECTION, &key, &value)?;
         }
-        if level.is_some_and(|level| level.has(Feature::DroppedChanges)) {
-            for (key, value) in history.dropped_records() {
-                writer.section(DROPPED_SECTION, &key, &value)?;
-            }
+        for (key, value) in history.dropped_records() {
+            writer.section(DROPPED_SECTION, &key, &value)?;
         }
         // It would keep all changes in memory that expire during the slow part.
         drop(history);

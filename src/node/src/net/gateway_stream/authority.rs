@@ -1,6 +1,6 @@
 //! Overwrites the header `:authority` in the requests of a client.
 //!
-//! Some released clients send a value that is not a host and a port, such as a URL. Servers in Go accept it, but the HTTP/2
+//! Some clients send a value that is not a host and a port, such as a URL. Servers in Go accept it, but the HTTP/2
 //! library resets the call. No service uses this header.
 //!
 //! The new value has the same size on the wire, so frames do not change. Decoded, it is not longer than any valid old value. So the

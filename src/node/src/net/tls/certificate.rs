@@ -79,7 +79,7 @@ impl PeerCertificate {
         Self { rejection, ..self }
     }
 
-    /// Only a certificate with a scope expires after the handshake. The clients of releases keep their connections.
+    /// Only a certificate with a scope expires after the handshake. Other clients keep their connections.
     pub(super) fn has_expired(&self, now: Duration) -> bool {
         self.scope.is_some() && now.as_secs() > self.expires.as_secs()
     }

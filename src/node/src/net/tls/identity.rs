@@ -261,7 +261,7 @@ mod tests {
             "synod://shop/sample/-1",
             // The URI of the certificate that signs grants.
             "synod://shop/sample/grants",
-            // All releases have this parser, so they allow a client with a scope nothing.
+            // A scope is no membership.
             "synod://shop/sample/clients/admin?issued=1&all=delete",
         ];
         assert_eq!(memberships(&others), Memberships::default());

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::Either;
 use synod_replica as replica;
 use synod_replica::Input;
-use synod_types::{AccessLevel, Error, ErrorCode, EtcdPermission, advise_certificate};
+use synod_types::{AccessLevel, Error, ErrorCode, EtcdPermission};
 use tokio::time::Instant;
 use tonic::Extensions;
 
@@ -91,7 +91,7 @@ impl Caller {
         self.name = Some(name);
     }
 
-    /// Notes that the connection is that of a node. One of an earlier release does not name its callers.
+    /// Notes that the connection is that of a node. The name in its certificate is not that of a caller.
     pub(crate) fn note_forwarding(&mut self) {
         if !std::mem::replace(&mut self.is_forwarded, true) {
             self.name = None;
@@ -151,8 +151,7 @@ impl Caller {
     /// [`ErrorCode::Forbidden`].
     pub(crate) fn check_level(&self, level: AccessLevel, application: Option<&str>) -> Result<(), Error> {
         let Some(scope) = self.scope().filter(|_| !self.has_level(level, application)) else { return Ok(()) };
-        let denial = level.denial(&scope.user.name, &scope.group, application);
-        Err(advise_certificate(denial.message()).map_or(denial, |it| Error::new(ErrorCode::Forbidden, it)))
+        Err(level.denial(&scope.user.name, &scope.group, application))
     }
 
     /// Whether the sender has a permission, in the partitions that it can access.
@@ -165,11 +164,6 @@ impl Caller {
     /// What the sender can do with a keyspace whose Auth is enabled. The replica checks it.
     pub(crate) const fn etcd_permission(&self) -> EtcdPermission {
         self.etcd
-    }
-
-    /// Whether the node accepts every sender.
-    pub(crate) const fn is_unchecked(&self) -> bool {
-        matches!(self.permissions, Permissions::Connection(PeerIdentity::Unchecked))
     }
 
     /// Whether the sender is a replica of this group, but not of this partition.

@@ -97,10 +97,11 @@ impl Waits for ReceiveRequest {
         answer.messages.iter().map(|message| message.receipt).max()
     }
 
-    fn reject(&self, answer: &ReceiveResponse, unstarted: bool) -> Option<Operation> {
+    fn reject_unstarted(&self, answer: &ReceiveResponse) -> Option<Operation> {
         let receipts = Vec::from_iter(answer.messages.iter().map(|message| message.receipt));
-        (!receipts.is_empty())
-            .then(|| Operation::QueueReject(RejectRequest { receipts, unstarted, ..Default::default() }))
+        (!receipts.is_empty()).then(|| {
+            Operation::QueueReject(RejectRequest { receipts, unstarted: true, ..Default::default() })
+        })
     }
 
     fn position(answer: &ReceiveResponse) -> Option<u64> {

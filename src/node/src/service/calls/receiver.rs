@@ -11,7 +11,7 @@ use futures::future::{Fuse, FusedFuture as _};
 use parking_lot::Mutex;
 use synod_proto::queue::v1::WithdrawResponse;
 use synod_proto::types::v1::Error as WireError;
-use synod_types::{ErrorCode, Reason};
+use synod_types::Reason;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::Status;
@@ -153,21 +153,14 @@ impl<R: Waits> Receiver<R> {
         }
     }
 
-    /// Returns messages. Before feature level 3, their deliveries count.
+    /// Returns messages that no program has seen, so their deliveries do not count.
     async fn give_back(&self, unsent: R::Answer) -> Result<(), WireError> {
-        let target = self.target.unguarded();
-        for unstarted in [true, false] {
-            let Some(reject) = self.request.reject(&unsent, unstarted) else { break };
-            match target.propose_idempotent(reject).await {
-                Err(error) if unstarted && error.code == ErrorCode::NotSupported.number() => {}
-                done => return done.map(drop),
-            }
-        }
-        Ok(())
+        let Some(reject) = self.request.reject_unstarted(&unsent) else { return Ok(()) };
+        self.target.unguarded().propose_idempotent(reject).await.map(drop)
     }
 }
 
-/// Ends a wait without a session. From feature level 4 on, it can also undo the deliveries whose response was lost. Returns whether the
+/// Ends a wait without a session. With `unseen_after`, it also undoes the deliveries whose response was lost. Returns whether the
 /// request was waiting or had such messages.
 pub(super) async fn withdraw<R: Waits>(
     target: &Target,
@@ -185,12 +178,8 @@ pub(super) async fn withdraw<R: Waits>(
                     return Ok(was_open);
                 }
             }
-            Err(error)
-                if unseen_after.is_some()
-                    && (error.is_final || error.code == ErrorCode::NotSupported.number()) =>
-            {
-                unseen_after = None
-            }
+            // The deliveries cannot be undone, but the wait must still end.
+            Err(error) if unseen_after.is_some() && error.is_final => unseen_after = None,
             Err(error) => return Err(error),
         }
     }

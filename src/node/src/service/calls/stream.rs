@@ -99,12 +99,17 @@ impl Waits for FetchRequest {
         answer.deliveries.iter().map(|delivery| delivery.index).max()
     }
 
-    fn reject(&self, answer: &FetchResponse, unstarted: bool) -> Option<Operation> {
+    fn reject_unstarted(&self, answer: &FetchResponse) -> Option<Operation> {
         let receipts = answer.deliveries.iter().map(|delivery| delivery.receipt.clone());
         let receipts = Vec::from_iter(receipts.filter(|receipt| !receipt.is_empty()));
         (!receipts.is_empty()).then(|| {
             let consumer = self.consumer.clone();
-            Operation::StreamReject(RejectRequest { consumer, receipts, unstarted, ..Default::default() })
+            Operation::StreamReject(RejectRequest {
+                consumer,
+                receipts,
+                unstarted: true,
+                ..Default::default()
+            })
         })
     }
 

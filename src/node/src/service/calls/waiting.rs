@@ -40,8 +40,8 @@ pub(super) trait Waits: PrimitiveRequest + Clone + Sync + 'static {
     /// The value of `unseen_after` after a response has arrived. `None` if it has no messages.
     fn last_delivery(answer: &Self::Answer) -> Option<u64>;
 
-    /// The command that returns the messages of a response, if it has any.
-    fn reject(&self, answer: &Self::Answer, unstarted: bool) -> Option<Operation>;
+    /// The command that returns the messages of a response, if it has any, without counting their deliveries.
+    fn reject_unstarted(&self, answer: &Self::Answer) -> Option<Operation>;
 
     /// If the request waits: the position after which the event with its outcome follows.
     fn position(answer: &Self::Answer) -> Option<u64>;

@@ -194,16 +194,10 @@ impl Drop for Accounts {
     }
 }
 
-/// The names of a primitive that exists. A client of release `cd5f0c6` has other IDs, and gets no type.
-pub(crate) fn stored_names(replica: &Replica, client: ClientId, id: PrimitiveId) -> Option<Create> {
-    match synod_primitives::description_of(replica.machine().store(), id).ok()? {
-        Some(it) => Some(Create { application: it.application, kind: it.kind, name: it.name, options: None }),
-        None => replica.name_of(client, id).map(|(application, name)| Create {
-            application,
-            name,
-            ..Create::default()
-        }),
-    }
+/// The names of a primitive that exists.
+pub(crate) fn stored_names(replica: &Replica, id: PrimitiveId) -> Option<Create> {
+    let stored = synod_primitives::description_of(replica.machine().store(), id).ok()??;
+    Some(Create { application: stored.application, kind: stored.kind, name: stored.name, options: None })
 }
 
 #[cfg(test)]

@@ -14,9 +14,7 @@ use synod_proto::objects::v1::AppendRequest;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create};
 use synod_proto::types::v1::Member;
-use synod_replica::{
-    BootstrapConfiguration, Configuration, Effect, FIRST_LEVEL, Features, Input, Options, Replica,
-};
+use synod_replica::{BootstrapConfiguration, Configuration, Effect, Features, Input, Options, Replica};
 use synod_storage::disk::{
     DiskErrorKind, SimDisk, {self},
 };
@@ -31,7 +29,7 @@ use synod_types::{
 };
 
 use super::*;
-use crate::disk::replica_dir::{accept_snapshot, restart};
+use crate::disk::replica_dir::{CatchUp, accept_snapshot, restart};
 
 const COMMITTED: u64 = 30;
 const ENTRIES: u64 = 40;
@@ -88,7 +86,7 @@ fn entry_with(index: u64, kind: PrimitiveKind, operation: Operation) -> wal::Ent
 
 /// A replica with a log after its bootstrap configuration.
 fn replica(disk: &SimDisk) -> Identity {
-    replica_at(FIRST_LEVEL, disk)
+    replica_at(FeatureLevel::FIRST, disk)
 }
 
 fn replica_at(feature_level: FeatureLevel, disk: &SimDisk) -> Identity {
@@ -296,7 +294,10 @@ fn read_error_in_a_repeated_offer_keeps_the_snapshot_that_the_log_follows() {
         let mut receiver = dir.snapshots().unwrap().receiver(id, file.len() as u64).unwrap();
         receiver.append(0, &file).unwrap();
         disk.fail_nth(disk::Operation::Read, read, DiskErrorKind::Io);
-        let accepted = accept_snapshot(&dir, receiver, &offered, ("default/sample", 0), None);
+        let read_pieces = &mut |_: &str, _: &[synod_storage::Piece]| panic!("the snapshot refers to no file");
+        let catch_up =
+            CatchUp { sender: identity.member, own: None, free_bytes: u64::MAX, read: read_pieces };
+        let accepted = accept_snapshot(&dir, receiver, &offered, ("default/sample", 0), catch_up);
         assert_eq!(dir.snapshots().unwrap().list().unwrap(), [id], "read {read} fails");
         if accepted.is_ok() {
             return assert!(read > 1);

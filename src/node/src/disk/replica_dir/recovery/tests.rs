@@ -7,7 +7,7 @@ use bytes::Bytes;
 use synod_primitives::Placement;
 use synod_proto::types::v1::Member;
 use synod_protocol::Membership;
-use synod_replica::{BootstrapConfiguration, Configuration, FIRST_LEVEL, Features};
+use synod_replica::{BootstrapConfiguration, Configuration, Features};
 use synod_storage::disk::SimDisk;
 use synod_storage::identity::{Identity, Stage};
 use synod_storage::wal::{Batch, Entry, EntryKind, HardState, Wal};
@@ -40,7 +40,7 @@ fn follower() -> (SimDisk, Identity) {
                 slots: SlotTable::with_moves(1, 32_768, []).unwrap(),
             },
             bootstrapped_at: LogTime(1),
-            feature_level: FIRST_LEVEL,
+            feature_level: synod_types::FeatureLevel::FIRST,
         },
         members: vec![member(identity.member.get(), 1), member(1, 2), member(2, 3)],
     };

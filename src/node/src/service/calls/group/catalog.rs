@@ -2,6 +2,7 @@
 
 use futures::future::try_join_all;
 use futures::{StreamExt as _, stream};
+use prost::Message as _;
 use synod_proto::group::v1::{
     ClearResponse, ConfigureRequest, ConfigureResponse, DeleteResponse, GetOptionsResponse, LenResponse,
     ListPrimitivesRequest, ListPrimitivesResponse, TtlRequest, WholeRequest,
@@ -68,21 +69,13 @@ pub(super) fn list(
             if partition == partitions {
                 return Ok(None);
             }
-            let ask = async |describe| {
-                let query = Query { operation: Some(Read::Describe(describe)), ..Query::default() }
-                    .encode_to_vec()
-                    .into();
-                let query =
-                    SessionQuery { consistency: Consistency::Linearizable.into(), seen_index: 0, query };
-                client.call(partition, request::Body::Query(query), Retry::Always).await
+            let query = Query { operation: Some(Read::Describe(describe)), ..Query::default() };
+            let query = SessionQuery {
+                consistency: Consistency::Linearizable.into(),
+                seen_index: 0,
+                query: query.encode_to_vec().into(),
             };
-            let reply = match ask(describe.clone()).await {
-                // The leader is too old to count.
-                Err(error) if with_usage && Error::from(error.clone()).code() == ErrorCode::NotSupported => {
-                    ask(Describe { with_usage: false, ..describe }).await?
-                }
-                reply => reply?,
-            };
+            let reply = client.call(partition, request::Body::Query(query), Retry::Always).await?;
             let DescribeResponse { mut primitives, next_page } = decode_reply(reply).map_err(status)?;
             primitives.retain(|it| with_usage || slots.partition_of(it.name.as_bytes()).get() == partition);
             let next = if next_page > page { (partition, next_page) } else { (partition + 1, 0) };

@@ -46,27 +46,6 @@ fn deleted() -> Status {
     status(Error::new(ErrorCode::Compacted, "the keyspace was deleted: watch it again from the start"))
 }
 
-/// The leader of a release rejects `first_change`. It returns whole revisions.
-async fn read_page(
-    service: &UnaryService,
-    target: &Target,
-    request: ChangesRequest,
-) -> Result<ChangesResponse, Status> {
-    match read(service, target, Read::KeyspaceChanges(request.clone())).await {
-        Err(error) if error.code() == tonic::Code::Unimplemented => {
-            if request.first_change > Some(0) {
-                return Err(status(Error::new(
-                    ErrorCode::Unavailable,
-                    "the leader has changed: watch again",
-                )));
-            }
-            read(service, target, Read::KeyspaceChanges(ChangesRequest { first_change: None, ..request }))
-                .await
-        }
-        page => page,
-    }
-}
-
 impl Follower {
     async fn next(&mut self) -> Result<ChangesResponse, Status> {
         while self.has_caught_up {
@@ -85,8 +64,8 @@ impl Follower {
             ..Default::default()
         };
         let (service, target) = (&self.service, &self.target);
-        let (changes, page) =
-            read_whole_revisions(request, |it| read_page(service, target, it), identity).await?;
+        let read_page = |page| read::<ChangesResponse>(service, target, Read::KeyspaceChanges(page));
+        let (changes, page) = read_whole_revisions(request, read_page, identity).await?;
         if first_write_index != 0 && first_write_index != page.first_write_index {
             return Err(deleted());
         }

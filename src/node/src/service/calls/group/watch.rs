@@ -2,6 +2,7 @@
 
 use futures::future::try_join_all;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use prost::Message as _;
 use synod_proto::group::v1::{Cursor, WatchRequest, WatchResponse};
 use synod_proto::primitive::v1::Event;
 use synod_proto::session::v1::{Reply, Watching as Started, reply};
