@@ -41,16 +41,26 @@ pub(crate) struct Rounds {
     journal: Mutex<Journal>,
     /// Set by the first request. `None` if there is no thread.
     requests: OnceLock<Option<UnboundedSender<Arc<Log>>>>,
+    /// The number of open logs.
     logs: AtomicUsize,
     has_failed: AtomicBool,
+    /// The space that the journal takes. Can be read while a round holds its lock.
     held_bytes: AtomicU64,
 }
 
 impl Rounds {
     pub(crate) fn new(disk: Arc<dyn Disk>, data_dir: &Path, gauge: Arc<Gauge>, runtime: Handle) -> Self {
         let journal = Mutex::new(Journal::new(disk.clone(), data_dir.join(JOURNAL), JournalSizes::default()));
-        let (requests, logs, has_failed, held_bytes) = Default::default();
-        Self { disk, gauge, runtime, journal, requests, logs, has_failed, held_bytes }
+        Self {
+            disk,
+            gauge,
+            runtime,
+            journal,
+            requests: OnceLock::new(),
+            logs: AtomicUsize::new(0),
+            has_failed: AtomicBool::new(false),
+            held_bytes: AtomicU64::new(0),
+        }
     }
 
     /// Completes the logs in these directories, which are all of the node, from the journal of an earlier process.
@@ -97,19 +107,22 @@ impl Rounds {
     pub(super) fn are_enabled(&self) -> bool {
         self.logs.load(Ordering::Relaxed) > 1
             && !self.has_failed.load(Ordering::Relaxed)
-            && self.gauge.last().is_none_or(|it| it.free_bytes >= FREE_BYTES_MIN)
+            && self.gauge.last().is_none_or(|volume| volume.free_bytes >= FREE_BYTES_MIN)
     }
 
     /// Lets the next round write the queue of a log. Returns false if the rounds have no thread.
     pub(super) fn request(self: &Arc<Self>, log: &Arc<Log>) -> bool {
-        self.requests.get_or_init(|| self.start()).as_ref().is_some_and(|it| it.send(log.clone()).is_ok())
+        let Some(requests) = self.requests.get_or_init(|| self.start()) else { return false };
+        requests.send(log.clone()).is_ok()
     }
 
     /// Starts the thread, and the task that collects its requests. Both end with `self`.
     fn start(self: &Arc<Self>) -> Option<UnboundedSender<Arc<Log>>> {
-        let ((sender, mut requests), (collected, queue)) = (unbounded_channel(), mpsc::channel());
+        let (sender, mut requests) = unbounded_channel();
+        let (collected, queue) = mpsc::channel();
         let rounds = Arc::downgrade(self);
         std::thread::Builder::new().name("journal".to_owned()).spawn(move || run(&rounds, &queue)).ok()?;
+        // This task runs after the replicas that are ready, so it collects the requests of all of them.
         self.runtime.spawn(async move {
             let mut logs = Vec::new();
             while requests.recv_many(&mut logs, usize::MAX).await > 0 {
@@ -131,10 +144,12 @@ impl Rounds {
             }
             return;
         }
-        let mut new = Vec::new();
+        let mut outside_journal = Vec::new();
         appended.retain_mut(|(log, held)| {
             let Some(State { writer, .. }) = held.as_mut() else { return false };
-            new.extend((!writer.wal.is_in_journal()).then_some(*log));
+            if !writer.wal.is_in_journal() {
+                outside_journal.push(*log);
+            }
             let is_copied = journal.copy(&mut writer.wal);
             if !is_copied {
                 log.wake(Wake::Write);
@@ -144,23 +159,41 @@ impl Rounds {
         let begin = Instant::now();
         if let Err(error) = journal.sync() {
             self.fail(&error);
-            return logs.iter().for_each(|log| log.wake(Wake::Write));
+            for log in logs {
+                log.wake(Wake::Write);
+            }
+            return;
         }
         let took = begin.elapsed();
-        let durable = appended
-            .into_iter()
-            .filter_map(|(log, mut held)| Some((log.clone(), log.synced(held.as_mut()?, took)?)));
-        let durable: Vec<_> = durable.collect();
-        self.runtime.spawn(async move { durable.iter().for_each(|(log, token)| log.report(*token)) });
-        if let Err(error) = self.invite(&mut journal, &new).and_then(|()| journal.tidy(SPARE_STEP_BYTES)) {
+        let mut durable = Vec::new();
+        for (log, mut held) in appended {
+            if let Some(state) = held.as_mut()
+                && let Some(token) = log.synced(state, took)
+            {
+                durable.push((log.clone(), token));
+            }
+        }
+        // One task reports to all replicas, so that they take their next steps together.
+        self.runtime.spawn(async move {
+            for (log, token) in durable {
+                log.report(token);
+            }
+        });
+        if let Err(error) =
+            self.invite(&mut journal, &outside_journal).and_then(|()| journal.tidy(SPARE_STEP_BYTES))
+        {
             self.fail(&error);
         }
         self.held_bytes.store(journal.held_bytes(), Ordering::Relaxed);
     }
 
+    /// Lets these logs join the journal, so that later rounds can sync them.
     fn invite(&self, journal: &mut Journal, logs: &[&Arc<Log>]) -> Result<(), WalError> {
-        // Nothing would close a journal that starts after the last log.
-        for log in logs.iter().filter(|_| self.logs.load(Ordering::Relaxed) > 0) {
+        for log in logs {
+            // Nothing would close a journal that starts after the last log.
+            if self.logs.load(Ordering::Relaxed) == 0 {
+                break;
+            }
             log.wake(Wake::Join(journal.invite(SystemRandom.next_u64())?));
         }
         Ok(())
@@ -179,10 +212,13 @@ fn run(rounds: &Weak<Rounds>, queue: &mpsc::Receiver<Vec<Arc<Log>>>) {
     let mut busy = BTreeMap::new();
     loop {
         let first = if busy.is_empty() { queue.recv().map_err(Into::into) } else { queue.recv_timeout(IDLE) };
-        let (Ok(_) | Err(mpsc::RecvTimeoutError::Timeout), Some(rounds)) = (&first, rounds.upgrade()) else {
-            return;
+        let mut logs = match first {
+            Ok(logs) => logs,
+            Err(mpsc::RecvTimeoutError::Timeout) => Vec::new(),
+            Err(mpsc::RecvTimeoutError::Disconnected) => return,
         };
-        let logs: Vec<_> = first.into_iter().chain(queue.try_iter()).flatten().collect();
+        let Some(rounds) = rounds.upgrade() else { return };
+        logs.extend(queue.try_iter().flatten());
         if !logs.is_empty() {
             rounds.write(&logs);
             rounds.gauge.measure();
@@ -192,6 +228,7 @@ fn run(rounds: &Weak<Rounds>, queue: &mpsc::Receiver<Vec<Arc<Log>>>) {
                 busy.insert(Arc::as_ptr(&log), (log, idle_at));
             }
         }
+        // The thread of an idle log seals it.
         let now = Instant::now();
         for (_, (log, _)) in busy.extract_if(.., |_, (_, idle_at)| now >= *idle_at) {
             log.wake(Wake::Write);

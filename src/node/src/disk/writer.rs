@@ -67,12 +67,11 @@ impl Writer {
             is_in_rounds: false,
             failure: None,
         };
-        let (queue, reported) = Default::default();
         let log = Arc::new(Log {
-            queue,
+            queue: Mutex::default(),
             state: Mutex::new(Some(state)),
             wakes,
-            reported,
+            reported: Mutex::default(),
             driver,
             metrics,
             space,
@@ -106,10 +105,14 @@ impl Writer {
         self.log.has_long_syncs.store(has_long_syncs, Ordering::Relaxed);
         let mut queue = self.log.queue.lock();
         queue.push(write);
-        // Otherwise, a thread is about to take the queue.
         let is_first = queue.len() == 1;
         drop(queue);
-        if is_first && !(self.has_rounds() && self.rounds.request(&self.log)) {
+        if !is_first {
+            // The first write has woken a thread, which takes the whole queue.
+            return;
+        }
+        let is_in_next_round = self.has_rounds() && self.rounds.request(&self.log);
+        if !is_in_next_round {
             self.log.wake(Wake::Write);
         }
     }
@@ -150,6 +153,7 @@ pub(super) struct Log {
     /// `None` after the thread has ended.
     state: Mutex<Option<State>>,
     wakes: Sender<Wake>,
+    /// The last write that the replica knows to be durable.
     reported: Mutex<Token>,
     driver: Arc<Inbox<Mail>>,
     metrics: Arc<ReplicaMetrics>,
@@ -158,6 +162,7 @@ pub(super) struct Log {
     has_long_syncs: AtomicBool,
 }
 
+/// The log, and what only the holder of its lock can use.
 pub(super) struct State {
     /// Dropped before the log releases its directory.
     spares: Spares,
@@ -167,6 +172,19 @@ pub(super) struct State {
     is_in_rounds: bool,
     /// An error that the thread of the log must report.
     failure: Option<WalError>,
+}
+
+impl State {
+    fn check_failure(&self) -> Result<(), WalError> {
+        match &self.failure {
+            Some(error) => Err(error.clone()),
+            None => Ok(()),
+        }
+    }
+
+    fn append_all(&mut self, writes: Vec<Write>) -> Result<(), WalError> {
+        writes.into_iter().try_for_each(|write| self.writer.append(write))
+    }
 }
 
 impl Log {
@@ -186,29 +204,44 @@ impl Log {
 
     /// Appends the queued writes for a round, without I/O. If that is not possible now, it wakes the thread instead.
     pub(super) fn try_append(&self) -> Option<MutexGuard<'_, Option<State>>> {
-        let append = || {
-            let mut held = self.state.try_lock()?;
-            let state = held.as_mut().filter(|state| state.failure.is_none())?;
-            let mut queue = self.queue.lock();
-            let is_plain = !queue.is_empty() && queue.iter().all(|write| matches!(write, Write::Persist(_)));
-            let writes = is_plain.then(|| std::mem::take(&mut *queue))?;
-            drop(queue);
-            state.is_in_rounds = true;
-            state.failure = writes.into_iter().try_for_each(|write| state.writer.append(write)).err();
-            state.failure.is_none().then_some(held)
-        };
-        let held = append();
+        let held = self.append_plain_writes();
         if held.is_none() {
             self.wake(Wake::Write);
         }
         held
     }
 
+    fn append_plain_writes(&self) -> Option<MutexGuard<'_, Option<State>>> {
+        // The thread of the log can hold the lock during slow I/O, which must not delay the other logs.
+        let mut held = self.state.try_lock()?;
+        let state = held.as_mut()?;
+        if state.failure.is_some() {
+            return None;
+        }
+        let mut queue = self.queue.lock();
+        let is_plain = queue.iter().all(|write| matches!(write, Write::Persist(_)));
+        if queue.is_empty() || !is_plain {
+            return None;
+        }
+        let writes = std::mem::take(&mut *queue);
+        drop(queue);
+        state.is_in_rounds = true;
+        if let Err(error) = state.append_all(writes) {
+            state.failure = Some(error);
+            return None;
+        }
+        Some(held)
+    }
+
     /// Makes the appended writes durable in the log itself, and reports them.
     pub(super) fn sync(&self, state: &mut State) {
         let begin = Instant::now();
         match state.writer.wal.sync() {
-            Ok(_) => self.synced(state, begin.elapsed()).into_iter().for_each(|token| self.report(token)),
+            Ok(_) => {
+                if let Some(token) = self.synced(state, begin.elapsed()) {
+                    self.report(token);
+                }
+            }
             Err(error) => {
                 state.failure = Some(error);
                 self.wake(Wake::Write);
@@ -240,6 +273,7 @@ impl Log {
     }
 }
 
+/// The thread of a log.
 struct Worker {
     log: Arc<Log>,
     woken: Receiver<Wake>,
@@ -249,6 +283,7 @@ struct Worker {
 impl Worker {
     fn run(self) {
         let written = self.write_until_closed();
+        // From here on, no round can use the log. Its files close outside the lock.
         let state = self.log.state.lock().take();
         drop(state);
         if let Err(error) = written {
@@ -260,8 +295,9 @@ impl Worker {
     fn write_until_closed(&self) -> Result<(), WalError> {
         let mut timeout = IDLE;
         loop {
-            let wakes: Vec<_> =
-                self.woken.recv_timeout(timeout).into_iter().chain(self.woken.try_iter()).collect();
+            // A timeout also starts a pass, which seals an idle log and measures the space.
+            let mut wakes = Vec::from_iter(self.woken.recv_timeout(timeout).ok());
+            wakes.extend(self.woken.try_iter());
             let mut held = self.log.state.lock();
             let Some(state) = held.as_mut() else { return Ok(()) };
             let is_space_short = self.log.is_space_short.load(Ordering::Relaxed);
@@ -271,15 +307,14 @@ impl Worker {
             for wake in wakes {
                 match wake {
                     Wake::Join(invitation) if !state.writer.wal.is_in_journal() => {
-                        state
-                            .writer
-                            .wal
-                            .join_journal(invitation)
-                            .unwrap_or_else(|error| self.rounds.fail(&error));
+                        if let Err(error) = state.writer.wal.join_journal(invitation) {
+                            self.rounds.fail(&error);
+                        }
                     }
                     Wake::Write | Wake::Join(_) => {}
                     Wake::Close => {
-                        return state.writer.seal().and_then(|()| state.writer.wal.leave_journal());
+                        state.writer.seal()?;
+                        return state.writer.wal.leave_journal();
                     }
                 }
             }
@@ -306,15 +341,16 @@ impl Worker {
 
     /// Makes all queued writes durable and reports them. Returns whether there were any.
     fn write(&self, state: &mut State) -> Result<bool, WalError> {
-        state.failure.clone().map_or(Ok(()), Err)?;
+        state.check_failure()?;
         let writes = std::mem::take(&mut *self.log.queue.lock());
         if writes.is_empty() && !state.writer.has_unreported() {
             return Ok(false);
         }
         state.is_in_rounds = false;
-        writes.into_iter().try_for_each(|write| state.writer.append(write))?;
+        state.append_all(writes)?;
         self.log.sync(state);
-        state.failure.clone().map_or(Ok(()), Err)?;
-        state.writer.truncate().map(|()| true)
+        state.check_failure()?;
+        state.writer.truncate()?;
+        Ok(true)
     }
 }

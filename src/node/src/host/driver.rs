@@ -115,6 +115,14 @@ pub(crate) struct DriverContext {
     pub(crate) finisher: mpsc::Sender<UnfinishedTransaction>,
 }
 
+/// The parts of the node that each step of a replica updates.
+pub(crate) struct Services {
+    pub(crate) backups: Backups,
+    pub(crate) health: Health,
+    pub(crate) accounts: Accounts,
+    pub(crate) share: Share,
+}
+
 /// The task and its queue.
 pub(crate) struct Driver {
     pub(crate) inbox: Arc<Inbox<Mail>>,
@@ -131,17 +139,16 @@ impl Driver {
         inbox: Arc<Inbox<Mail>>,
         replica: Replica,
         writer: Writer,
-        (backups, health, accounts, share): (Backups, Health, Accounts, Share),
+        services: Services,
         context: DriverContext,
         runtime: &tokio::runtime::Handle,
     ) -> Self {
-        let (unfit, epoch) = (replica.unfit(), epoch(replica.machine().store()).unwrap_or(0));
-        let awaits_raise = !replica.machine().is_served();
-        let (summary, receiver) =
-            watch::channel(Summary { unfit, awaits_raise, epoch, ..Summary::default() });
+        let Services { backups, health, accounts, share } = services;
+        let (summary, receiver) = watch::channel(Summary::at_start(&replica));
         let due = Arc::new(AtomicU64::new(u64::MAX));
         let metrics = context.metrics.clone();
-        let (buffers, is_executing) = (context.buffers.clone(), Arc::new(AtomicBool::new(false)));
+        let buffers = context.buffers.clone();
+        let is_executing = Arc::new(AtomicBool::new(false));
         let worker = Worker {
             is_executing: is_executing.clone(),
             replica,
@@ -153,7 +160,8 @@ impl Driver {
             requests: 0,
             slow: SlowRequests::default(),
             has_failed: false,
-            leader_heard: (None, Monotonic::default()),
+            last_leader: None,
+            leader_heard_at: Monotonic::default(),
             inbox: inbox.clone(),
             audit: Audit::new(context.audit),
             context: Arc::new(context),
@@ -223,12 +231,16 @@ impl EventLoop {
         loop {
             if set_for != Some(deadline) || timer.is_elapsed() {
                 let wait = deadline.since(SystemClock.now());
-                set_for = (!wait.is_zero()).then_some(deadline);
-                if set_for.is_some() {
+                if wait.is_zero() {
+                    set_for = None;
+                } else {
+                    set_for = Some(deadline);
                     timer.as_mut().reset(tokio::time::Instant::now() + wait);
                 }
             }
-            self.inbox.take(&mut mail, set_for.is_some().then_some(timer.as_mut())).await;
+            // Without a timer, the step is due, and takes only the mail that has arrived.
+            let until = if set_for.is_some() { Some(timer.as_mut()) } else { None };
+            self.inbox.take(&mut mail, until).await;
             if self.inbox.is_closed() {
                 return;
             }
@@ -263,6 +275,7 @@ impl EventLoop {
     }
 }
 
+/// A replica, and what the node knows about its clients, its peers and its requests.
 struct Worker {
     replica: Replica,
     writer: Writer,
@@ -276,8 +289,10 @@ struct Worker {
     slow: SlowRequests,
     /// The replica has failed and sends nothing anymore.
     has_failed: bool,
-    /// The last known leader, and the time of its last message.
-    leader_heard: (Option<MemberId>, Monotonic),
+    /// Stays set during an election.
+    last_leader: Option<MemberId>,
+    /// The time of its last message.
+    leader_heard_at: Monotonic,
     is_executing: Arc<AtomicBool>,
     inbox: Arc<Inbox<Mail>>,
     context: Arc<DriverContext>,
@@ -287,6 +302,7 @@ struct Worker {
     addresses: BTreeMap<MemberId, Address>,
     /// Reply addresses of senders that this replica does not know as members. It can lag behind.
     unknown_senders: BTreeMap<MemberId, Address>,
+    /// The requests of operators that wait for an answer, by their number.
     admin: BTreeMap<u64, oneshot::Sender<Result<u64, Error>>>,
     last_admin: u64,
     summary: watch::Sender<Summary>,
@@ -299,6 +315,8 @@ struct Worker {
 }
 
 impl Worker {
+    /// Passes the measurements and all mail to the replica, and then carries out the effects. So one log entry and one
+    /// frame serve many requests.
     fn step(&mut self, mail: &mut Vec<Mail>) {
         let begin = SystemClock.now();
         self.replica.handle(begin, Input::WallClock(SystemClock.wall_ms()));
@@ -309,12 +327,18 @@ impl Worker {
         }
         self.context.metrics.step_started(mail.len());
         self.slow.step_started(begin);
-        mail.drain(..).for_each(|item| self.process(item));
+        for item in mail.drain(..) {
+            self.process(item);
+        }
+
+        // The writes start first, so that the disk works while the replica applies earlier entries.
         let writes = self.replica.flush_writes(SystemClock.now());
         self.carry_out(writes);
         self.is_executing.store(true, Ordering::Relaxed);
         let effects = self.replica.flush(SystemClock.now());
         self.is_executing.store(false, Ordering::Relaxed);
+
+        // Before the replies, so that a client that has its reply finds a summary that is as new.
         self.publish_fitness();
         self.publish_level();
         self.publish_epoch();
@@ -341,17 +365,19 @@ impl Worker {
     }
 
     fn publish_fitness(&self) {
-        let (unfit, needs_repair) = (self.replica.unfit(), self.replica.needs_repair());
-        let (before, needed_repair) = {
-            let summary = self.summary.borrow();
-            (summary.unfit, summary.needs_repair)
-        };
-        if (unfit, needs_repair) == (before, needed_repair) {
+        let unfit = self.replica.unfit();
+        let needs_repair = self.replica.needs_repair();
+        let Summary { unfit: before, needs_repair: needed_repair, .. } = *self.summary.borrow();
+        if unfit == before && needs_repair == needed_repair {
             return;
         }
-        self.summary.send_modify(|summary| (summary.unfit, summary.needs_repair) = (unfit, needs_repair));
+        self.summary.send_modify(|summary| {
+            summary.unfit = unfit;
+            summary.needs_repair = needs_repair;
+        });
         let replica = self.context.name.as_str();
-        let is_fault = |it: &Unfit| !matches!(it, Unfit::CatchingUp | Unfit::Replaying);
+        // These two are normal after a start.
+        let is_fault = |cause: &Unfit| !matches!(cause, Unfit::CatchingUp | Unfit::Replaying);
         match (before.filter(is_fault), unfit.filter(is_fault)) {
             (before, Some(cause)) if before != unfit => {
                 tracing::warn!(replica, cause = cause.name(), "replica is unfit, because {cause}");
@@ -384,8 +410,8 @@ impl Worker {
             }
             Mail::Message(message, Sender { address, fitness }) => {
                 self.note_unknown_sender(message.from, address);
-                if self.leader_heard.0 == Some(message.from) {
-                    self.leader_heard.1 = now;
+                if self.last_leader == Some(message.from) {
+                    self.leader_heard_at = now;
                 }
                 self.replica.handle(now, Input::PeerFitness(message.from, fitness));
                 self.replica.handle(now, Input::Message(message));
@@ -395,7 +421,9 @@ impl Worker {
             }
             Mail::TraceIds(client, ids) => self.slow.identify(client, &ids),
             Mail::Callers(client, callers) => {
-                self.clients.entry(client).and_modify(|(_, origin)| origin.callers = callers);
+                if let Some((_, origin)) = self.clients.get_mut(&client) {
+                    origin.callers = callers;
+                }
             }
             Mail::Disconnect(client) => {
                 self.clients.remove(&client);
@@ -404,9 +432,10 @@ impl Worker {
                 self.replica.handle(now, Input::Disconnected(client));
             }
             Mail::PeerLost(address) => {
-                let lost = self.addresses.iter().filter(|(_, at)| **at == address);
-                for member in lost.map(|(member, _)| *member).collect::<Vec<_>>() {
-                    self.replica.handle(now, Input::PeerLost(member));
+                for (member, member_address) in &self.addresses {
+                    if *member_address == address {
+                        self.replica.handle(now, Input::PeerLost(*member));
+                    }
                 }
             }
             // The receiver can be gone if it did not wait.
@@ -469,14 +498,18 @@ impl Worker {
         if self.unknown_senders.len() >= UNKNOWN_SENDERS_MAX {
             self.unknown_senders.clear();
         }
-        self.unknown_senders.extend(address.map(|address| (member, address)));
+        if let Some(address) = address {
+            self.unknown_senders.insert(member, address);
+        }
     }
 
+    /// Carries out effects in their order, except that the replies and events for each client leave together, at the end.
     fn carry_out(&mut self, effects: Vec<Effect>) {
         if effects.is_empty() && !self.has_failed {
             return;
         }
         let mut outgoing: BTreeMap<ClientId, Outgoing> = BTreeMap::new();
+        // The clock is read at most once for all replies.
         let mut now = None;
         for effect in effects {
             match effect {
@@ -488,11 +521,8 @@ impl Worker {
                         self.context.metrics.error(error.code);
                     }
                     self.slow.answered((client, tag), &body);
-                    self.accounts.answered(
-                        (client, tag),
-                        Some(&body),
-                        *now.get_or_insert_with(|| SystemClock.now()),
-                    );
+                    let answered_at = *now.get_or_insert_with(|| SystemClock.now());
+                    self.accounts.answered((client, tag), Some(&body), answered_at);
                     self.log_access((client, tag), index, Some(&body));
                     let reply = Reply { tag, index: index.get(), body: Some(body) };
                     let queue = outgoing.entry(client).or_default();
@@ -532,6 +562,7 @@ impl Worker {
 
     fn send_to_client(&self, client: ClientId, outgoing: Outgoing) {
         if let Some((outbox, _)) = self.clients.get(&client) {
+            // The audit log has each access before the client sees its result.
             self.audit.flush();
             // If the client is gone, the reader of its stream reports that.
             outbox.send(outgoing);
@@ -618,10 +649,11 @@ impl Worker {
         tracing::info!(replica = self.context.name, ?role, %term, ?leader, "role changed");
         self.summary.send_modify(|summary| {
             summary.set_leadership(leadership);
-            if leader.is_some() && leader != self.leader_heard.0 {
+            if leader.is_some() && leader != self.last_leader {
                 let now = SystemClock.now();
-                let (_, heard_at) = std::mem::replace(&mut self.leader_heard, (leader, now));
-                summary.previous_leader_silence = now.since(heard_at);
+                summary.previous_leader_silence = now.since(self.leader_heard_at);
+                self.last_leader = leader;
+                self.leader_heard_at = now;
             }
         });
     }
@@ -632,9 +664,7 @@ impl Worker {
 
     fn send(&self, to: MemberId, message: Message) {
         if let Some(address) = self.addresses.get(&to).or_else(|| self.unknown_senders.get(&to)) {
-            let mut message = wire::message_to_wire(message);
-            message.group = self.context.group;
-            message.partition = self.context.partition;
+            let mut message = self.encode(message);
             self.replica.fitness_report().add_to(&mut message);
             self.context.peers.send(address, message);
         }
@@ -645,15 +675,21 @@ impl Worker {
             self.inbox.push(Mail::Input(Input::SnapshotSent(to, false)));
             return;
         };
-        let mut message = wire::message_to_wire(message);
-        message.group = self.context.group;
-        message.partition = self.context.partition;
-        snapshots::send(self.context.clone(), self.inbox.clone(), to, address, message);
+        snapshots::send(self.context.clone(), self.inbox.clone(), to, address, self.encode(message));
+    }
+
+    /// A connection between nodes serves all partitions, so each message names its own.
+    fn encode(&self, message: Message) -> synod_proto::peer::v1::Message {
+        let mut encoded = wire::message_to_wire(message);
+        encoded.group = self.context.group;
+        encoded.partition = self.context.partition;
+        encoded
     }
 
     /// Updates the metrics after a step.
     fn measure(&mut self, begin: Monotonic, volume: Option<Volume>) {
-        let (metrics, now) = (&self.context.metrics, SystemClock.now());
+        let metrics = &self.context.metrics;
+        let now = SystemClock.now();
         metrics.step_finished(now.since(begin));
         if let Some(request) = self.slow.step_finished(now) {
             let caller = self.clients.get(&request.client).and_then(|(_, origin)| origin.user.as_ref());
@@ -666,34 +702,46 @@ impl Worker {
         }
         if now >= self.next_count {
             self.next_count = now + COUNT_INTERVAL;
-            let status = self.replica.status();
-            let message_limit = synod_primitives::message_limit(self.replica.machine().store());
-            let shared_bytes = status.state_bytes + self.replica.neighbor_state_bytes();
-            metrics.observe_counts(&status, shared_bytes, message_limit.ok().flatten());
-            let application_limit = synod_primitives::application_limit(self.replica.machine().store());
-            metrics.application_limit(application_limit.unwrap_or(0));
-            let spare_bytes = volume.map_or(u64::MAX, |it| it.free_bytes.saturating_sub(it.reserve_bytes));
-            self.backups.measure(&mut self.replica, spare_bytes);
-            let requests = std::mem::take(&mut self.requests) as f64;
-            self.summary.send_if_modified(|summary| {
-                summary.volume = volume;
-                summary.requests_per_second += (requests - summary.requests_per_second) * RATE_WEIGHT;
-                false
-            });
-            if !self.has_failed {
-                self.health.observe(&status, &self.replica, volume);
-            }
-            self.accounts.observe(&self.replica, now);
-            self.context.buffers.set_state_bytes(&self.context.name, memory_share(self.replica.machine()));
-            self.warn_of_pressure(&status, shared_bytes);
+            self.count(now, volume);
         }
+    }
+
+    /// Updates the figures that are too expensive for each step.
+    fn count(&mut self, now: Monotonic, volume: Option<Volume>) {
+        let metrics = &self.context.metrics;
+        let status = self.replica.status();
+        let message_limit = synod_primitives::message_limit(self.replica.machine().store());
+        let shared_bytes = status.state_bytes + self.replica.neighbor_state_bytes();
+        metrics.observe_counts(&status, shared_bytes, message_limit.ok().flatten());
+        let application_limit = synod_primitives::application_limit(self.replica.machine().store());
+        metrics.application_limit(application_limit.unwrap_or(0));
+        let spare_bytes = match volume {
+            Some(volume) => volume.free_bytes.saturating_sub(volume.reserve_bytes),
+            None => u64::MAX,
+        };
+        self.backups.measure(&mut self.replica, spare_bytes);
+        let requests = std::mem::take(&mut self.requests) as f64;
+        self.summary.send_if_modified(|summary| {
+            summary.volume = volume;
+            summary.requests_per_second += (requests - summary.requests_per_second) * RATE_WEIGHT;
+            // No task waits for these figures.
+            false
+        });
+        if !self.has_failed {
+            self.health.observe(&status, &self.replica, volume);
+        }
+        self.accounts.observe(&self.replica, now);
+        self.context.buffers.set_state_bytes(&self.context.name, memory_share(self.replica.machine()));
+        self.warn_of_pressure(&status, shared_bytes);
     }
 
     /// Logs a warning each time the state comes closer to its limit.
     fn warn_of_pressure(&mut self, Status { limits, state_bytes, .. }: &Status, shared_bytes: u64) {
         let pressure = StatePressure::of(shared_bytes, limits);
         let before = std::mem::replace(&mut self.state_pressure, pressure);
-        if let Some(warning) = pressure.warning(limits).filter(|_| pressure > before) {
+        if pressure > before
+            && let Some(warning) = pressure.warning(limits)
+        {
             tracing::warn!(
                 replica = self.context.name,
                 state_bytes,
@@ -746,6 +794,15 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
+    fn at_start(replica: &Replica) -> Self {
+        Self {
+            unfit: replica.unfit(),
+            awaits_raise: !replica.machine().is_served(),
+            epoch: epoch(replica.machine().store()).unwrap_or(0),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn leader(&self) -> Option<&Member> {
         self.members.iter().find(|member| Some(MemberId(member.id)) == self.leadership.leader)
     }

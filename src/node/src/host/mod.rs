@@ -52,7 +52,7 @@ use crate::disk::rounds::Rounds;
 use crate::disk::writer::Writer;
 use crate::drain::Drain;
 use crate::host::backup::Backups;
-use crate::host::driver::{Driver, DriverContext, Mail};
+use crate::host::driver::{Driver, DriverContext, Mail, Services};
 use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running, State};
 use crate::host::inbox::Inbox;
 use crate::host::space::{NodeSpace, Share};
@@ -296,8 +296,8 @@ impl Host {
         let accounts = Accounts::new(self.metrics.ledger.clone(), key, SystemClock.now());
         let share = Share::new(&self.space);
         let runtime = self.hosting.replicas.as_ref().unwrap_or(&self.runtime);
-        let driver =
-            Driver::start(inbox, replica, writer, (backups, health, accounts, share), context, runtime);
+        let services = Services { backups, health, accounts, share };
+        let driver = Driver::start(inbox, replica, writer, services, context, runtime);
         handle.set(State::Running(Arc::new(Running::new(identity.member, slots, driver))));
         tracing::info!(replica = handle.name(), member = %identity.member, "replica started");
         Ok(())

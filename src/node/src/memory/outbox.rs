@@ -29,6 +29,7 @@ const FRAME_BYTES: usize = 1 << 20;
 pub(crate) struct Outgoing {
     pub(crate) replies: Vec<Reply>,
     pub(crate) deliveries: Vec<Delivery>,
+    /// The size of the results and events.
     bytes: usize,
 }
 
@@ -36,7 +37,9 @@ impl Outgoing {
     /// Replies without events.
     pub(crate) fn of_replies(replies: impl IntoIterator<Item = Reply>) -> Self {
         let mut outgoing = Self::default();
-        replies.into_iter().for_each(|reply| outgoing.reply(reply));
+        for reply in replies {
+            outgoing.reply(reply);
+        }
         outgoing
     }
 
@@ -54,6 +57,11 @@ impl Outgoing {
     pub(crate) fn deliver(&mut self, delivery: Delivery) {
         self.bytes += delivery.events.iter().map(Bytes::len).sum::<usize>();
         self.deliveries.push(delivery);
+    }
+
+    /// The size of the events. The replica sends a client more only after it has learned that these have left.
+    pub(crate) fn event_bytes(&self) -> usize {
+        self.deliveries.iter().flat_map(|delivery| &delivery.events).map(Bytes::len).sum()
     }
 
     /// Whether this is enough for one frame.
@@ -116,11 +124,12 @@ impl Outbox {
     pub(crate) async fn reserve_chunk(&self, tag: Tag, metrics: &ReplicaMetrics) -> bool {
         match timeout(CHUNK_TIMEOUT, self.chunks.acquire()).await {
             Ok(Ok(permit)) => {
+                // The receiver returns the permit when it takes the chunk.
                 permit.forget();
                 !self.sender.is_closed()
             }
-            Ok(Err(_)) => false,
-            Err(_) => {
+            Ok(Err(_closed)) => false,
+            Err(_elapsed) => {
                 metrics.error(ErrorCode::ResourceExhausted.number());
                 let message = "the listing has waited 5 minutes for the client: start again, and read faster";
                 let body = Some(reply::Body::Error(Error::new(ErrorCode::ResourceExhausted, message).into()));
@@ -134,15 +143,15 @@ impl Outbox {
 impl OutboxReceiver {
     /// Waits for output and takes as much of it as fits into a frame. `None` if the queue is closed.
     pub(crate) async fn take(&mut self) -> Option<Outgoing> {
-        let mut all = self.receiver.recv().await?;
-        while !all.is_full()
+        let mut frame = self.receiver.recv().await?;
+        while !frame.is_full()
             && let Ok(more) = self.receiver.try_recv()
         {
-            all.append(more);
+            frame.append(more);
         }
         let is_chunk = |reply: &&Reply| matches!(reply.body, Some(reply::Body::Chunk(_)));
-        self.chunks.add_permits(all.replies.iter().filter(is_chunk).count());
-        Some(all)
+        self.chunks.add_permits(frame.replies.iter().filter(is_chunk).count());
+        Some(frame)
     }
 }
 

@@ -75,8 +75,8 @@ impl Queue {
     /// Adds a message. Returns `false` if there is no space for it.
     fn push(&self, message: Message) -> bool {
         let bytes = u32::try_from(message.encoded_len()).unwrap_or(u32::MAX);
-        let space = self.space.clone().try_acquire_many_owned(bytes);
-        space.is_ok_and(|space| self.messages.try_send((message, space)).is_ok())
+        let Ok(space) = self.space.clone().try_acquire_many_owned(bytes) else { return false };
+        self.messages.try_send((message, space)).is_ok()
     }
 }
 
@@ -146,11 +146,14 @@ pub(crate) fn client(channel: Channel) -> PeerClient<Channel> {
 /// Takes the messages for one frame that the receiver accepts, and their space. A message above the frame size gets its own frame.
 fn take_frame(batch: &mut Vec<Queued>) -> (Vec<Message>, Vec<OwnedSemaphorePermit>) {
     let mut bytes = 0;
-    let too_many = batch.iter().position(|(_, space)| {
+    let first_beyond = batch.iter().position(|(_, space)| {
         bytes += space.num_permits();
         bytes > FRAME_BYTES
     });
-    let count = too_many.map_or(batch.len(), |fitting| fitting.max(1));
+    let count = match first_beyond {
+        Some(fitting) => fitting.max(1),
+        None => batch.len(),
+    };
     batch.drain(..count).unzip()
 }
 
@@ -163,6 +166,15 @@ struct Accepted {
     revoked: Revoked,
 }
 
+/// Why a link has stopped sending on a connection.
+enum End {
+    /// The connection has broken.
+    Broken,
+    /// The node is shutting down, so there will be no more messages.
+    NoMoreMessages,
+}
+
+/// The task that sends the queue of one node.
 struct Link {
     hello: Hello,
     revoked: Revoked,
@@ -177,29 +189,35 @@ impl Link {
     /// Keeps the connection open until the node shuts down or the peer is no longer needed.
     async fn run(self, mut messages: mpsc::Receiver<Queued>) {
         let mut backoff = BACKOFF_MIN;
-        let (mut last_used, mut emptied) = (Instant::now(), Instant::now());
+        let mut last_used = Instant::now();
+        // No queued message is older.
+        let mut emptied = Instant::now();
+        // How long the next attempt can take until the node is suspected. Set only after a connection has worked.
         let mut patience = None;
         loop {
             let began = Instant::now();
             let pause = match self.connect_or_suspect(patience.take()).await {
                 Ok(accepted) => {
-                    (backoff, patience) = (BACKOFF_MIN, Some(RECONNECT_MARGIN + 2 * began.elapsed()));
+                    backoff = BACKOFF_MIN;
+                    patience = Some(RECONNECT_MARGIN + 2 * began.elapsed());
                     if emptied.elapsed() > MESSAGE_AGE_MAX {
                         while messages.try_recv().is_ok() {}
                     }
                     self.metrics.peer_connected();
                     let channel = accepted.channel.clone();
-                    let broken = tokio::select! {
+                    let end = tokio::select! {
                         biased;
-                        broken = self.transmit(accepted, &mut messages) => broken,
+                        end = self.transmit(accepted, &mut messages) => end,
                         never = self.probe(channel) => match never {},
                     };
                     self.metrics.peer_disconnected();
-                    if broken.is_none() {
+                    if matches!(end, End::NoMoreMessages) {
                         return;
                     }
-                    (last_used, emptied) = (Instant::now(), Instant::now());
+                    last_used = Instant::now();
+                    emptied = last_used;
                     tracing::debug!(address = %self.address, "connection to peer lost");
+                    // Connect again at once, unless connections break as soon as they are open.
                     BACKOFF_MIN.saturating_sub(began.elapsed())
                 }
                 Err(error) => {
@@ -209,8 +227,9 @@ impl Link {
                         last_used = Instant::now();
                     }
                     emptied = Instant::now();
-                    let next = (backoff * 2).min(BACKOFF_MAX);
-                    std::mem::replace(&mut backoff, next)
+                    let pause = backoff;
+                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                    pause
                 }
             };
             self.metrics.peer_connection_failed();
@@ -257,6 +276,7 @@ impl Link {
 
     /// Forgets the node unless there are messages for it. Returns whether it did.
     fn close(&self, messages: &mut mpsc::Receiver<Queued>) -> bool {
+        // Under the lock, no sender can add a message between the check and the removal.
         let mut queues = self.queues.lock();
         let is_idle = messages.is_empty();
         if is_idle {
@@ -280,29 +300,30 @@ impl Link {
         }
     }
 
-    /// Sends messages until the connection breaks. Returns `None` if there will be no more messages.
-    async fn transmit(&self, accepted: Accepted, messages: &mut mpsc::Receiver<Queued>) -> Option<()> {
+    /// Sends messages until the connection breaks.
+    async fn transmit(&self, accepted: Accepted, messages: &mut mpsc::Receiver<Queued>) -> End {
         let Accepted { frames, mut end, mut revoked, .. } = accepted;
         let mut batch = Vec::new();
         loop {
             // Heartbeats follow soon, so this costs less than a wait for the change.
-            if revoked.has_changed().unwrap_or(false) && frames.send(self.hello(&mut revoked)).await.is_err()
-            {
-                return Some(());
+            let has_new_revocations = revoked.has_changed().unwrap_or(false);
+            if has_new_revocations && frames.send(self.hello(&mut revoked)).await.is_err() {
+                return End::Broken;
             }
             tokio::select! {
                 // The peer never sends anything: any event means that the stream has ended.
-                _ = end.next() => return Some(()),
+                _ = end.next() => return End::Broken,
                 received = messages.recv_many(&mut batch, FRAME_MESSAGES) => {
                     if received == 0 {
-                        return None;
+                        return End::NoMoreMessages;
                     }
                     let bytes: usize = batch.iter().map(|(_, space)| space.num_permits()).sum();
                     self.metrics.peer_traffic.sent_bytes.inc_by(bytes as u64);
                     while !batch.is_empty() {
+                        // The messages keep their space until the transport has accepted them.
                         let (messages, _space) = take_frame(&mut batch);
                         if frames.send(Frame { hello: None, messages }).await.is_err() {
-                            return Some(());
+                            return End::Broken;
                         }
                     }
                 }

@@ -127,33 +127,64 @@ impl Authenticator {
         let peer = request.extensions().get::<Peer>();
         let identity = peer.map_or(&PeerIdentity::Missing, |peer| &peer.identity);
         let certificate = peer.and_then(|peer| peer.certificate.as_deref());
-        certificate.map_or(Ok(()), PeerCertificate::check)?;
+        // The certificate can have been revoked since the handshake.
+        if let Some(certificate) = certificate {
+            certificate.check()?;
+        }
         let is_stream = request.extensions().get::<SessionStream>().is_some();
-        let mut caller = match self.verifier.as_ref().filter(|_| self.access == ClientAccess::Restricted) {
-            None => Permissions::Connection(PeerIdentity::Unchecked).into(),
-            Some(_) if self.has_own_ca => admit_to_own_port(certificate)?.into(),
-            Some(verifier) => match (
-                request.metadata().get_bin(GRANT_METADATA),
-                certificate.and_then(|it| it.scope.as_ref()),
-            ) {
-                (Some(grant), _) => verifier.granted(request, grant, verifier.is_member(identity))?,
-                (None, Some(scope)) => Permissions::Limited(verifier.of_this_group(scope)?).into(),
-                (None, None) => Permissions::Connection(self.admit(verifier, identity, is_stream)?).into(),
-            },
+
+        let mut caller = match &self.verifier {
+            Some(verifier) if self.access == ClientAccess::Restricted => {
+                self.check_credentials(verifier, request, identity, certificate, is_stream)?
+            }
+            _ => Permissions::Connection(PeerIdentity::Unchecked).into(),
         };
-        let forwarded = is_stream.then(|| request.metadata().get_bin(CALLER_METADATA)).flatten();
-        // Without TLS, the node cannot verify the name that a caller sends.
-        if let Some(name) =
-            forwarded.filter(|_| self.verifier.as_ref().is_none_or(|it| it.is_member(identity)))
+
+        if is_stream
+            && let Some(forwarded_name) = request.metadata().get_bin(CALLER_METADATA)
+            && self.can_name_callers(identity)
         {
-            let name = name.to_bytes().unwrap_or_default();
+            let name = forwarded_name.to_bytes().unwrap_or_default();
             caller.name = (!name.is_empty()).then(|| Name::new(&String::from_utf8_lossy(&name)));
             caller.is_forwarded = true;
         } else if caller.scope().is_none() {
-            caller.name = certificate.and_then(|it| it.name.clone());
+            // A scope has its own name.
+            caller.name = certificate.and_then(|certificate| certificate.name.clone());
         }
         caller.etcd = self.etcd_permission(request, &caller, is_stream);
         Ok(caller)
+    }
+
+    /// The caller on a port with restricted access. A grant takes precedence over the certificate, because a node forwards the
+    /// grants of its clients on a connection with its own certificate.
+    fn check_credentials<T>(
+        &self,
+        verifier: &Verifier,
+        request: &Request<T>,
+        identity: &PeerIdentity,
+        certificate: Option<&PeerCertificate>,
+        is_stream: bool,
+    ) -> Result<Caller, Error> {
+        if self.has_own_ca {
+            return Ok(admit_to_own_port(certificate)?.into());
+        }
+        if let Some(grant) = request.metadata().get_bin(GRANT_METADATA) {
+            return verifier.granted(request, grant, verifier.is_member(identity));
+        }
+        let permissions = match certificate.and_then(|certificate| certificate.scope.as_ref()) {
+            Some(scope) => Permissions::Limited(verifier.of_this_group(scope)?),
+            None => Permissions::Connection(self.admit(verifier, identity, is_stream)?),
+        };
+        Ok(permissions.into())
+    }
+
+    /// Whether a connection can forward calls under the names of others.
+    fn can_name_callers(&self, identity: &PeerIdentity) -> bool {
+        match &self.verifier {
+            Some(verifier) => verifier.is_member(identity),
+            // Without TLS, the node cannot tell another node from a client.
+            None => true,
+        }
     }
 
     /// What an admitted caller can do with a keyspace whose Auth is enabled. Open access does not include that.
@@ -161,7 +192,8 @@ impl Authenticator {
         if self.is_for_etcd {
             return EtcdPermission::Exempt;
         }
-        let limit = is_stream.then(|| etcd_permission_limit(request.metadata())).flatten();
+        // A node that forwards a call sends the permission of its caller.
+        let limit = if is_stream { etcd_permission_limit(request.metadata()) } else { None };
         let Some(verifier) = &self.verifier else {
             // Without TLS, the node cannot verify that a stream is from a node or from the controller.
             let of_others =
@@ -172,10 +204,18 @@ impl Authenticator {
         if peer.is_some_and(|peer| verifier.is_member(&peer.identity)) {
             return limit.unwrap_or(EtcdPermission::Exempt);
         }
+        if let Some(scope) = caller.scope() {
+            return scope.etcd.into();
+        }
         // With open access, a caller has no scope, but its certificate can.
-        let of_certificate =
-            || verifier.of_this_group(peer?.certificate.as_ref()?.scope.as_ref()?).ok()?.etcd;
-        caller.scope().map_or_else(of_certificate, |scope| scope.etcd).into()
+        if let Some(peer) = peer
+            && let Some(certificate) = &peer.certificate
+            && let Some(scope) = &certificate.scope
+            && verifier.check_group(&scope.group, "certificate").is_ok()
+        {
+            return scope.etcd.into();
+        }
+        EtcdPermission::Missing
     }
 
     /// The permissions of a connection without a scope.
@@ -251,7 +291,12 @@ fn admit_to_own_port(certificate: Option<&PeerCertificate>) -> Result<Permission
 /// Rejects the calls of an administrator whose certificate is revoked.
 pub(crate) fn admit_administrator(request: Request<()>) -> Result<Request<()>, Status> {
     let certificate = request.extensions().get::<Peer>().and_then(|peer| peer.certificate.as_deref());
-    certificate.map_or(Ok(()), PeerCertificate::check).inspect_err(|_| _ = REJECTED.inc()).map_err(status)?;
+    if let Some(certificate) = certificate
+        && let Err(error) = certificate.check()
+    {
+        REJECTED.inc();
+        return Err(status(error));
+    }
     Ok(request)
 }
 
@@ -286,7 +331,8 @@ impl Verifier {
     }
 
     fn of_this_group(&self, scope: &Arc<Scope>) -> Result<Arc<Scope>, Error> {
-        self.check_group(&scope.group, "certificate").map(|()| scope.clone())
+        self.check_group(&scope.group, "certificate")?;
+        Ok(scope.clone())
     }
 
     fn check_group(&self, group: &str, what: &str) -> Result<(), Error> {
@@ -308,26 +354,36 @@ impl Verifier {
     ) -> Result<Caller, Error> {
         let encoded = grant.as_encoded_bytes();
         let known = self.known.lock().get(encoded).cloned();
-        let scope = match known.filter(|it| it.scope.is_current() && (is_forwarded || !it.is_unsigned)) {
-            Some(known) => known.scope,
-            None => {
-                let malformed =
-                    |_| Error::new(ErrorCode::Unauthenticated, "invalid grant: not encoded as base64");
-                let (mut scope, is_unsigned) =
-                    self.verify(grant.to_bytes().map_err(malformed)?, is_forwarded)?;
-                Notes::caller(request.extensions(), Some(&scope.name));
-                let checked = scope.check_revocations();
-                let scope = Arc::new(scope);
-                match checked {
-                    Ok(()) => self.remember(encoded.into(), Known { scope: scope.clone(), is_unsigned }),
-                    Err(_) if is_forwarded => {}
-                    Err(revoked) => return Err(revoked),
-                }
-                scope
-            }
+        let scope = match known {
+            Some(known) if known.scope.is_current() && (is_forwarded || !known.is_unsigned) => known.scope,
+            _ => self.verify_and_remember(request, grant, is_forwarded)?,
         };
         let caller = Caller { is_forwarded, ..Permissions::Limited(scope).into() };
         Ok(if is_forwarded { caller.for_cleanup() } else { caller })
+    }
+
+    fn verify_and_remember<T>(
+        &self,
+        request: &Request<T>,
+        grant: &MetadataValue<Binary>,
+        is_forwarded: bool,
+    ) -> Result<Arc<Scope>, Error> {
+        let malformed = |_| Error::new(ErrorCode::Unauthenticated, "invalid grant: not encoded as base64");
+        let signed = grant.to_bytes().map_err(malformed)?;
+        let (mut scope, is_unsigned) = self.verify(signed, is_forwarded)?;
+        // Before the next check, so that the audit log names a revoked caller.
+        Notes::caller(request.extensions(), Some(&scope.name));
+        let checked = scope.check_revocations();
+        let scope = Arc::new(scope);
+        match checked {
+            Ok(()) => {
+                self.remember(grant.as_encoded_bytes().into(), Known { scope: scope.clone(), is_unsigned })
+            }
+            // The node that has admitted the call must still clean up after it.
+            Err(_) if is_forwarded => {}
+            Err(revoked) => return Err(revoked),
+        }
+        Ok(scope)
     }
 
     fn remember(&self, encoded: Box<[u8]>, grant: Known) {
@@ -345,10 +401,10 @@ impl Verifier {
                 let chain = Vec::from_iter(certificates.iter().map(|der| CertificateDer::from(&**der)));
                 Ok((self.verify_client(&chain)?, true))
             }
-            _ => Ok((
-                self.verify_grant(signed, if is_forwarded { CLEANUP_TIME } else { Duration::ZERO })?,
-                false,
-            )),
+            _ => {
+                let grace = if is_forwarded { CLEANUP_TIME } else { Duration::ZERO };
+                Ok((self.verify_grant(signed, grace)?, false))
+            }
         }
     }
 

@@ -116,7 +116,8 @@ impl GroupClient {
     ) -> Result<Self, Error> {
         let timeout = extensions.get().map(|Timeout(timeout)| *timeout).or_else(|| timeout_of(metadata));
         let deadline = Instant::now() + timeout.unwrap_or(DEFAULT_TIMEOUT);
-        let (caller, config) = (Caller::of(extensions), host.config());
+        let caller = Caller::of(extensions);
+        let config = host.config();
         caller.check_revocations()?;
         let source = caller.source(extensions, config.audit);
         // Without a grant, another partition would see the certificate of this node, which allows nearly nothing there. In
@@ -127,7 +128,7 @@ impl GroupClient {
             host: host.clone(),
             group,
             caller,
-            address: Peer::address_of(extensions).map(|it| it.ip()),
+            address: Peer::address_of(extensions).map(|address| address.ip()),
             source,
             trace_id: TraceId::of_call(metadata, extensions),
             deadline,
@@ -292,7 +293,11 @@ impl GroupClient {
         self.caller.check(&self.group, partition)?;
         let mut running = self.locate(partition)?;
         let mut summary = running.as_ref().map(|running| running.summary());
-        let (mut hint, mut is_uncertain, mut give_up_at) = (None, false, None);
+        // The leader that the last error has named.
+        let mut hint = None;
+        // Whether an earlier attempt might have been executed.
+        let mut is_uncertain = false;
+        let mut give_up_at = None;
         for attempt in 0.. {
             summary.iter_mut().for_each(watch::Receiver::mark_unchanged);
             let route = match (hint.take(), &running) {
@@ -314,9 +319,11 @@ impl GroupClient {
                 _ => None,
             };
             let error = match self.try_once(route, partition, body, summary.as_mut(), retry).await {
-                Ok(Reply { body: Some(reply::Body::Error(error)), .. }) if passes(&error) => error,
+                Ok(Reply { body: Some(reply::Body::Error(error)), .. }) if is_about_route(&error) => error,
                 Ok(reply) => {
-                    learns.into_iter().for_each(|leader| self.host.forwarder.note_leader(leader));
+                    if let Some(leader) = learns {
+                        self.host.forwarder.note_leader(leader);
+                    }
                     let Some(reply::Body::Error(mut error)) = reply.body else { return Ok(reply) };
                     // Without a session, the result says nothing about earlier attempts.
                     error.is_final &= !is_uncertain
@@ -329,10 +336,13 @@ impl GroupClient {
             // A stopped replica does not learn about new leaders: the caller must use another node.
             let mut is_gone = running.as_ref().is_some_and(|running| running.is_gone());
             if is_gone && self.searches() && !self.host.drain.has_started() {
-                (running, summary, is_gone) = (None, None, false);
+                running = None;
+                summary = None;
+                is_gone = false;
             }
-            let can_retry = passes(&error) && (retry == Retry::Always || !error.may_have_happened);
-            let (now, patience) = (Instant::now(), request_patience(self.host.config()));
+            let can_retry = is_about_route(&error) && (retry == Retry::Always || !error.may_have_happened);
+            let now = Instant::now();
+            let patience = request_patience(self.host.config());
             let is_cut_off = now >= *give_up_at.get_or_insert(now + patience)
                 && (running.is_some() || attempt >= SEARCH_ATTEMPTS);
             if is_gone || is_cut_off || !can_retry || now + RETRY_DELAY >= self.deadline {
@@ -344,7 +354,11 @@ impl GroupClient {
                 (Some(summary), _) => drop(timeout(RETRY_DELAY, summary.changed()).await),
                 (None, None) if hint.is_some() => {}
                 (None, asked) => {
-                    asked.iter().filter(|_| hint.is_none()).for_each(|it| self.host.forwarder.disconnect(it));
+                    if let Some(asked) = &asked
+                        && hint.is_none()
+                    {
+                        self.host.forwarder.disconnect(asked);
+                    }
                     sleep(RETRY_DELAY * attempt.min(5)).await;
                 }
             }
@@ -378,7 +392,7 @@ impl GroupClient {
             let addresses = self.host.partition_addresses();
             let index =
                 if attempt < 2 { 0 } else { SystemRandom.next_u64() as usize % addresses.len().max(1) };
-            addresses.get(index).map(|it| address_in(it, partition)).unwrap_or_default()
+            addresses.get(index).map(|template| address_in(template, partition)).unwrap_or_default()
         })
     }
 
@@ -432,7 +446,8 @@ impl GroupClient {
     pub(crate) async fn call_here(&self, partition: u32, body: request::Body) -> Result<Reply, WireError> {
         match self.try_here(partition, &body).await {
             Err(error) if is_in_progress(&error, Retry::Always) => {
-                let (client, body) = (self.for_long_request(), &body);
+                let client = self.for_long_request();
+                let body = &body;
                 Box::pin(client.repeat(error, Retry::Always, || client.try_here(partition, body))).await
             }
             answered => answered,
@@ -441,7 +456,8 @@ impl GroupClient {
 
     async fn try_here(&self, partition: u32, body: &request::Body) -> Result<Reply, WireError> {
         self.caller.check(&self.group, partition)?;
-        let (running, mut body) = (self.host.running(&self.group, partition)?, body.clone());
+        let running = self.host.running(&self.group, partition)?;
+        let mut body = body.clone();
         if let request::Body::Query(query) = &mut body {
             query.seen_index = query.seen_index.max(running.read_index.load(Ordering::Relaxed));
         }
@@ -556,7 +572,9 @@ fn until_replaced(
     });
     async move {
         let Some((summary, Some(before))) = known else { return std::future::pending().await };
-        if summary.wait_for(|it| it.leadership.leader.is_some_and(|leader| leader != before)).await.is_err() {
+        let has_new_leader =
+            |summary: &Summary| summary.leadership.leader.is_some_and(|leader| leader != before);
+        if summary.wait_for(has_new_leader).await.is_err() {
             return std::future::pending().await;
         }
         if retry == Retry::IfNotExecuted && summary.borrow().previous_leader_silence < silence {
@@ -566,7 +584,7 @@ fn until_replaced(
 }
 
 /// Whether an error is about the way to the leader.
-fn passes(error: &WireError) -> bool {
+fn is_about_route(error: &WireError) -> bool {
     [ErrorCode::NotLeader, ErrorCode::Unavailable].contains(&ErrorCode::from_number(error.code))
         && error.reason != Reason::WriteInProgress.number()
 }
@@ -691,8 +709,7 @@ impl Local {
         let outgoing = self.receiver.take().await.ok_or_else(|| {
             Error::ambiguous(ErrorCode::Unavailable, "the replica on this node has stopped")
         })?;
-        let events = outgoing.deliveries.iter().flat_map(|delivery| &delivery.events);
-        let bytes: usize = events.map(|event| event.len()).sum();
+        let bytes = outgoing.event_bytes();
         if bytes > 0 {
             self.running.send(Mail::Input(synod_replica::Input::EventsSent(self.client, bytes)));
         }

@@ -1,7 +1,7 @@
 //! The session service: one stream per client and partition, and three unary calls for clients without a stream.
 
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
@@ -64,7 +64,7 @@ impl SessionService {
     ) -> Result<Response<ReplyStream>, Status> {
         self.host.drain.admit_stream().map_err(status)?;
         let mut caller = Caller::of(request.extensions());
-        let address = Peer::address_of(request.extensions()).map(|it| it.ip());
+        let address = Peer::address_of(request.extensions()).map(|address| address.ip());
         let (metadata, extensions, mut frames) = request.into_parts();
         let mut first = frames.next().await.transpose()?.unwrap_or_default();
         let Some(Hello { group, partition, client }) = first.hello.take() else {
@@ -77,36 +77,21 @@ impl SessionService {
             caller.check(&full_name, partition).map_err(status)?;
         }
         check_current_ids(&metadata).map_err(status)?;
-        // Other nodes search by themselves.
+        // Other nodes search for the leader by themselves, so their streams are never relayed.
         let is_direct = only_outcomes || client == FORWARDER;
         let finds_leader = self.host.hosting().is_in_set || caller.has_scoped_certificate();
         let replica = match self.host.running(&group, partition) {
             Ok(replica) if is_direct || replica.substitute().is_none() => replica,
             Err(error) if is_direct || !finds_leader => return Err(status(error)),
             here => {
-                // Outside a set, other partitions do not accept the certificate of this node.
-                let finder = if caller.has_scoped_certificate() { caller.clone() } else { Caller::of_node() };
-                let client = GroupClient::of_caller(&self.host, &full_name, finder).map_err(status)?;
-                if let Err(error) = here
-                    && client.locate(partition).map_err(status)?.is_some()
-                {
-                    return Err(status(Error::new(ErrorCode::Unavailable, error.message())));
-                }
-                let partitions = self.host.placement(&full_name).map_err(status)?.partitions();
-                let (group, sender) = (full_name.into(), caller.forwarded());
-                let frames = relay(
-                    client,
-                    Destination { address: String::new(), group, partition, sender },
-                    first,
-                    frames,
-                );
-                return Ok(response(ReplyStream { frames, connection: None }, partitions));
+                return self
+                    .relay(&caller, full_name.into(), partition, here.err(), first, frames)
+                    .map_err(status);
             }
         };
+
         check_client_name(&client).map_err(status)?;
         tracing::debug!(group, partition, client, "client connected");
-        let partitions = replica.slots.partitions();
-        let (sender, receiver) = outbox();
         // Any client can send the name, but with TLS a node also has a certificate.
         let is_node = client == FORWARDER && extensions.get().is_some_and(Peer::can_be_node);
         if is_node {
@@ -115,19 +100,49 @@ impl SessionService {
         let source = caller.source(&extensions, self.host.config().audit);
         let origin = caller.origin(address, Some(client.as_str().into()));
         let etcd = caller.etcd_permission();
+        let partitions = replica.slots.partitions();
+        let (sender, receiver) = outbox();
         let connection = Connection::new(self.host.clone(), replica, sender, origin, source, etcd, is_node);
         let replies = ReplyStream::new(receiver, connection.clone());
         caller.introduce(connection.client, &connection.replica);
+
+        // This task reads the requests. The transport polls `replies`.
         let authenticator = self.authenticator.clone();
         tokio::spawn(async move {
-            if let Err(reason) = connection.serve(first, frames, caller, only_outcomes, &authenticator).await
-            {
+            let served = connection.serve(first, frames, caller, only_outcomes, &authenticator).await;
+            if let Err(reason) = served {
                 // The reason can be set only here.
                 let _ = connection.flow.end.set(reason);
             }
             connection.close();
         });
         Ok(response(replies, partitions))
+    }
+
+    /// Serves a stream through the leader, because the replica on this node is unfit, or else `not_running`.
+    fn relay(
+        &self,
+        caller: &Caller,
+        group: Arc<str>,
+        partition: u32,
+        not_running: Option<Error>,
+        first: ClientFrame,
+        frames: Requests<ClientFrame>,
+    ) -> Result<Response<ReplyStream>, Error> {
+        // Outside a set, other partitions do not accept the certificate of this node.
+        let searcher = if caller.has_scoped_certificate() { caller.clone() } else { Caller::of_node() };
+        let finder = GroupClient::of_caller(&self.host, &group, searcher)?;
+        if let Some(error) = not_running
+            && finder.locate(partition)?.is_some()
+        {
+            // The replica has started meanwhile, so the next stream can use it.
+            return Err(Error::new(ErrorCode::Unavailable, error.message()));
+        }
+        let partitions = self.host.placement(&group)?.partitions();
+        let destination =
+            Destination { address: String::new(), group, partition, sender: caller.forwarded() };
+        let frames = relay(finder, destination, first, frames);
+        Ok(response(ReplyStream { frames, connection: None }, partitions))
     }
 }
 
@@ -214,7 +229,8 @@ struct Connection {
 struct FlowControl {
     unanswered: AtomicUsize,
     answered: Notify,
-    closed: std::sync::atomic::AtomicBool,
+    /// The client is gone.
+    closed: AtomicBool,
     /// Size of the sent replies that the replica does not know of yet.
     unreported_bytes: AtomicUsize,
     /// Why the node ends the stream, if not because of the replica.
@@ -232,7 +248,8 @@ impl Connection {
         etcd: EtcdPermission,
         is_node: bool,
     ) -> Self {
-        let (client, weak) = (host.next_client(), outbox.downgrade());
+        let client = host.next_client();
+        let weak = outbox.downgrade();
         let in_flight_max = if is_node { FORWARDED_IN_FLIGHT_MAX } else { REQUESTS_IN_FLIGHT_MAX };
         replica.send(Mail::Connect(client, outbox, origin, source, etcd));
         Self { host, replica, client, outbox: weak, flow: Arc::default(), is_node, in_flight_max }
@@ -257,18 +274,21 @@ impl Connection {
     ) -> Result<(), Status> {
         let mut expired = Box::pin(caller.expired());
         let mut cut_off = Box::pin(until_cut_off(self.replica.summary()));
-        let (mut unfit, mut reads_here) = (until(self.replica.summary(), has_substitute).boxed(), false);
+        let mut unfit = until(self.replica.summary(), has_substitute).boxed();
+        // A follower rejects all other requests with a hint to the leader. So only these two can be stuck on a bad replica.
+        let mut has_watch = false;
+        let mut reads_here = false;
         self.note_callers(&first);
-        let (ClientFrame { mut requests, mut trace_ids, .. }, mut has_watch) = (first, false);
+        let ClientFrame { mut requests, mut trace_ids, .. } = first;
         loop {
-            has_watch |= requests.iter().any(|it| matches!(it.body, Some(request::Body::Watch(_))));
+            has_watch |= requests.iter().any(|request| matches!(request.body, Some(request::Body::Watch(_))));
             reads_here |= requests.iter().any(is_for_any_replica);
             if only_outcomes {
                 requests.iter().try_for_each(check_reads_outcome).map_err(status)?;
             }
-            let next = async {
+            let pass_and_read = async {
                 let count = requests.len();
-                if !self.requests(requests).await {
+                if !self.pass_all(requests).await {
                     return None;
                 }
                 let ids = trace_ids.iter().filter_map(|(tag, id)| Some((*tag, TraceId::of_bytes(id)?)));
@@ -282,7 +302,7 @@ impl Connection {
             let next = tokio::select! {
                 biased;
                 error = &mut expired => return Err(status(error)),
-                next = next => next,
+                next = pass_and_read => next,
                 error = &mut cut_off, if has_watch => return Err(status(error)),
                 () = &mut unfit, if reads_here => return Err(status(moved())),
             };
@@ -297,7 +317,8 @@ impl Connection {
                 caller.introduce(self.client, &self.replica);
                 expired.set(caller.expired());
             }
-            (requests, trace_ids) = (frame.requests, frame.trace_ids);
+            requests = frame.requests;
+            trace_ids = frame.trace_ids;
         }
     }
 
@@ -310,8 +331,8 @@ impl Connection {
         }
     }
 
-    /// Passes requests to the replica. Returns false if the stream must end, because the replica or the client is gone.
-    async fn requests(&self, mut requests: Vec<wire::Request>) -> bool {
+    /// Passes requests to the replica, as fast as the flow control allows. Returns false if the client is gone.
+    async fn pass_all(&self, mut requests: Vec<wire::Request>) -> bool {
         while !requests.is_empty() {
             let later = requests.split_off(requests.len().min(REQUESTS_IN_FLIGHT_MAX));
             // A crowded replica judges each request by itself.
@@ -337,12 +358,16 @@ impl Connection {
         let tags: Vec<_> = requests.iter().map(|request| request.tag).collect();
         let admitted =
             self.host.drain.admit_stream().and_then(|()| self.replica.send_requests(self.client, requests));
-        admitted.err().is_none_or(|error| self.outbox.send(error_replies(tags, error)))
+        match admitted {
+            Ok(()) => true,
+            Err(error) => self.outbox.send(error_replies(tags, error)),
+        }
     }
 
     /// Waits until fewer requests are in flight. Returns false if the client is gone.
     async fn has_capacity(&self) -> bool {
         loop {
+            // Before the checks, so that no notification is missed.
             let answered = self.flow.answered.notified();
             if self.flow.closed.load(Ordering::Acquire) {
                 return false;
@@ -354,6 +379,7 @@ impl Connection {
         }
     }
 
+    /// Frees the capacity that the answered requests and the sent events have taken.
     fn sent(&self, outgoing: &Outgoing) {
         let is_last = |body: &Option<reply::Body>| match body {
             Some(reply::Body::Chunk(chunk)) => chunk.last,
@@ -366,8 +392,7 @@ impl Connection {
             .unanswered
             .update(Ordering::AcqRel, Ordering::Acquire, |count| count.saturating_sub(answered));
         self.flow.answered.notify_waiters();
-        let bytes: usize =
-            outgoing.deliveries.iter().flat_map(|delivery| &delivery.events).map(|event| event.len()).sum();
+        let bytes = outgoing.event_bytes();
         if bytes > 0 {
             self.replica.send(Mail::Input(Input::EventsSent(self.client, bytes)));
         }
@@ -403,16 +428,16 @@ pub(crate) struct ReplyStream {
 
 impl ReplyStream {
     fn new(receiver: OutboxReceiver, connection: Connection) -> Self {
-        let seen = connection.clone();
+        let of_frames = connection.clone();
         let frames = futures::stream::unfold((receiver, 0), move |(mut receiver, previous_bytes)| {
-            let connection = seen.clone();
+            let connection = of_frames.clone();
             async move {
                 // The transport keeps a large frame until the client has read it, and only then requests the next one.
                 connection.replies_sent(previous_bytes);
                 let outgoing = receiver.take().await?;
                 connection.sent(&outgoing);
-                let bytes =
-                    outgoing.replies.iter().filter_map(|reply| reply.body.as_ref()).map(payload_bytes).sum();
+                let bodies = outgoing.replies.iter().filter_map(|reply| reply.body.as_ref());
+                let bytes = bodies.map(payload_bytes).sum();
                 let frame = ServerFrame { replies: outgoing.replies, deliveries: outgoing.deliveries };
                 Some((Ok(frame), (receiver, bytes)))
             }
