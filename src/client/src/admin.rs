@@ -24,10 +24,6 @@ pub use synod_proto::admin::v1::{
 };
 pub use synod_proto::types::v1::{Limits, Member, MemberRole};
 
-/// The former name of [`BootstrapRequest`].
-#[deprecated(note = "use `BootstrapRequest`")]
-pub type Birth = BootstrapRequest;
-
 /// Client for the admin service of one node.
 #[derive(Clone, Debug)]
 pub struct Admin {
@@ -45,6 +41,7 @@ pub struct ReplicaName<'a> {
 
 /// The result of [`Admin::prepare`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Prepared {
     /// The member ID of the replica.
     pub member: MemberId,
@@ -199,7 +196,7 @@ impl Admin {
     /// revisions rise. `epoch` is a random number, with which a repetition has no effect. Send it to the leader.
     ///
     /// # Errors
-    /// As [`Admin::status`]. [`ErrorCode::NotSupported`](synod_types::ErrorCode::NotSupported) below feature level 5.
+    /// As [`Admin::status`].
     pub async fn begin_epoch(&self, replica: ReplicaName<'_>, epoch: u64) -> Result<()> {
         let ReplicaName { group, partition } = replica;
         let request = wire::BeginEpochRequest { group: group.to_owned(), partition: partition.get(), epoch };

@@ -230,7 +230,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Passes the trace context from the producer of a message to its worker; in a queue, from feature level 4 on [default: no].
+    /// Passes the trace context from the producer of a message to its worker [default: no].
     ///
     /// `traceparent` returns the W3C header for a span, or `None` if the span has no valid context. Each message of a queue or stream gets the
     /// header of the current span. A worker calls `set_parent` with the new span of a job and the header of its message, which can be any text.

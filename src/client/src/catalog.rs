@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use futures::TryFutureExt as _;
 use futures::future::try_join_all;
+use prost::Message as _;
 pub use synod_proto::primitive::v1::Usage as PrimitiveUsage;
 use synod_proto::primitive::v1::command::Operation as Write;
 pub use synod_proto::primitive::v1::options::OfType as PrimitiveOptions;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Delete, DeleteResponse, Describe, DescribeResponse, Query};
-use synod_types::{ErrorCode, PartitionId, PrimitiveId, PrimitiveKind};
+use synod_types::{PartitionId, PrimitiveId, PrimitiveKind};
 
 use crate::clock;
 use crate::error::Result;
@@ -19,6 +20,7 @@ use crate::partition::Consistency;
 
 /// An existing primitive.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct PrimitiveDescription {
     /// The application that the primitive belongs to.
     pub application: String,
@@ -30,20 +32,12 @@ pub struct PrimitiveDescription {
     pub partitions: Vec<PartitionId>,
     /// The options, with one variant for each primitive type. `None` if the primitive was never configured.
     pub options: Option<PrimitiveOptions>,
-}
-
-/// An existing primitive with its size.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct PrimitiveDetails {
-    /// The name, type and options.
-    pub description: PrimitiveDescription,
-    /// The size and the backlog, summed over all partitions. `None` if a replica is too old to count them.
+    /// The size and the backlog, summed over all partitions. `None` if a partition reports none.
     pub usage: Option<PrimitiveUsage>,
 }
 
 impl Group {
-    /// Lists the primitives of the group, sorted by application and name.
+    /// Lists the primitives of the group with their sizes, sorted by application and name.
     ///
     /// With `application`, only those of this application; with `None`, those of all applications. A long list
     /// is read in pages, so it can lack primitives that are created or deleted during the call.
@@ -51,50 +45,39 @@ impl Group {
     /// # Errors
     /// Fails if a partition does not respond within the request timeout.
     pub async fn primitives(&self, application: Option<&str>) -> Result<Vec<PrimitiveDescription>> {
-        Ok(self
-            .describe(application, None, false)
-            .await?
-            .into_iter()
-            .map(|found| found.description)
-            .collect())
+        self.describe(application, None).await
     }
 
-    /// As [`Group::primitives`], with the size and the backlog of each primitive.
+    /// Returns one primitive of this application, if it exists.
     ///
     /// # Errors
     /// As [`Group::primitives`].
-    pub async fn primitive_details(&self, application: Option<&str>) -> Result<Vec<PrimitiveDetails>> {
-        match self.describe(application, None, true).await {
-            Err(error) if error.code() == ErrorCode::NotSupported => {
-                self.describe(application, None, false).await
-            }
-            found => found,
-        }
-    }
-
-    /// One primitive of this application with its size, if it exists.
-    #[doc(hidden)]
-    pub async fn details_of(&self, kind: PrimitiveKind, name: &str) -> Result<Option<PrimitiveDetails>> {
+    pub async fn primitive(&self, kind: PrimitiveKind, name: &str) -> Result<Option<PrimitiveDescription>> {
         let id = PrimitiveId::of(self.application(), kind, name);
-        Ok(self.describe(Some(self.application()), Some(id), true).await?.pop())
+        Ok(self.describe(Some(self.application()), Some(id)).await?.pop())
     }
 
     async fn describe(
         &self,
         application: Option<&str>,
         only: Option<PrimitiveId>,
-        with_usage: bool,
-    ) -> Result<Vec<PrimitiveDetails>> {
+    ) -> Result<Vec<PrimitiveDescription>> {
         let deadline = clock::now() + self.request_timeout();
         self.authorized(deadline).await?;
         let application = application.unwrap_or_default();
         let queries = self.partition_ids().map(|id| async move {
             let partition = self.partition(id)?;
-            let (mut primitives, mut page) = (Vec::new(), 0);
+            let mut primitives = Vec::new();
+            let mut page = 0;
             loop {
-                let describe =
-                    Describe { application: application.to_owned(), name: String::new(), page, with_usage };
-                let (primitive, operation) = (only.unwrap_or_default().get(), Some(Read::Describe(describe)));
+                let describe = Describe {
+                    application: application.to_owned(),
+                    name: String::new(),
+                    page,
+                    with_usage: true,
+                };
+                let primitive = only.unwrap_or_default().get();
+                let operation = Some(Read::Describe(describe));
                 let query = Query { primitive, operation, ..Default::default() }.encode_to_vec();
                 let answer = partition.read(query.into(), Consistency::Linearizable, deadline).await?;
                 let described: DescribeResponse = decode(answer.result)?;
@@ -105,20 +88,21 @@ impl Group {
                 page = described.next_page;
             }
         });
-        let mut found: BTreeMap<PrimitiveId, PrimitiveDetails> = BTreeMap::new();
+        let mut found: BTreeMap<PrimitiveId, PrimitiveDescription> = BTreeMap::new();
         for (partition, described) in try_join_all(queries).await? {
             for primitive in described {
                 // Skip primitive types that only newer versions know.
                 let Some(kind) = PrimitiveKind::from_number(primitive.kind) else { continue };
-                let PrimitiveDetails { description, .. } = found
+                let description = found
                     .entry(PrimitiveId(primitive.primitive))
                     .and_modify(|found| found.usage = PrimitiveUsage::sum(found.usage, primitive.usage))
-                    .or_insert_with(|| {
-                        let (application, name) = (primitive.application, primitive.name);
-                        let (partitions, options) = (Vec::new(), None);
-                        let description =
-                            PrimitiveDescription { application, name, kind, partitions, options };
-                        PrimitiveDetails { description, usage: primitive.usage }
+                    .or_insert_with(|| PrimitiveDescription {
+                        application: primitive.application,
+                        name: primitive.name,
+                        kind,
+                        partitions: Vec::new(),
+                        options: None,
+                        usage: primitive.usage,
                     });
                 // A change of the options reaches the name partition first.
                 if partition == self.partition_of(description.name.as_bytes()) {
@@ -128,10 +112,7 @@ impl Group {
             }
         }
         let mut found: Vec<_> = found.into_values().collect();
-        found.sort_by(|a, b| {
-            let (a, b) = (&a.description, &b.description);
-            (&a.application, &a.name, a.kind).cmp(&(&b.application, &b.name, b.kind))
-        });
+        found.sort_by(|a, b| (&a.application, &a.name, a.kind).cmp(&(&b.application, &b.name, b.kind)));
         Ok(found)
     }
 
@@ -159,7 +140,7 @@ impl Group {
         let delete = |partition| {
             handle
                 .write(partition, Write::Delete(Delete {}))
-                .map_ok(|it: DeleteResponse| u64::from(it.deleted))
+                .map_ok(|response: DeleteResponse| u64::from(response.deleted))
         };
         // The name partition comes last: the primitive exists for as long as its name partition knows it.
         let others = self.partition_ids().filter(|id| kind.is_keyed() && *id != name_partition);

@@ -25,10 +25,6 @@ pub use synod_proto::controller::v1::{
 };
 pub use synod_proto::primitive::v1::Options;
 
-// The compiler does not warn about a re-export, but `use Authorities::*` would not work with a type alias.
-#[deprecated(note = "use `ControllerCa`")]
-pub use self::ControllerCa as Authorities;
-
 /// Maximum size of a response, enough for many groups with many partitions.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 

@@ -32,6 +32,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// | [`ResourceExhausted`](ErrorCode::ResourceExhausted) | a limit was reached, or the server was overloaded until the request timeout expired | no |
 /// | [`Locked`](ErrorCode::Locked) | a transaction of another client has used a key of the map until the request timeout expired | no |
 /// | [`SessionNotFound`](ErrorCode::SessionNotFound) | the session expired before the response arrived | possibly |
+/// | [`NotSupported`](ErrorCode::NotSupported) | a node is too old, or the feature level is too low; the message names the version to install | no |
 /// | [`Cancelled`](ErrorCode::Cancelled) | the client was closed | possibly, if the request was sent |
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(transparent)]
@@ -39,6 +40,9 @@ pub struct Error(#[from] synod_types::Error);
 
 /// The field of the error for a changed number of partitions.
 const PARTITIONS: &str = "partitions";
+
+/// What this client requires of a group.
+const OLDEST_GROUP: &str = "Synod 0.1.3 or later on all nodes, at feature level 5 or higher";
 
 impl Error {
     /// The error for a group that was created again with another number of partitions.
@@ -106,7 +110,7 @@ impl Error {
 
     /// The error of a failed unary gRPC call.
     pub(crate) fn from_status(status: &Status) -> Self {
-        WireError::from_status(status).into()
+        Self(WireError::from_status(status).into())
     }
 
     /// The kind of error.
@@ -189,8 +193,13 @@ impl Error {
     }
 }
 
+/// The error with which a replica has answered a request.
 impl From<WireError> for Error {
-    fn from(error: WireError) -> Self {
+    fn from(mut error: WireError) -> Self {
+        // An old node cannot know which version has the request.
+        if error.code == ErrorCode::NotSupported.number() {
+            error.message = format!("{} (this client needs {OLDEST_GROUP})", error.message);
+        }
         Self(error.into())
     }
 }

@@ -1,7 +1,7 @@
 //! A group: its topology, and the handles of its primitives.
 
 use std::collections::HashSet;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::connection::pool::Connections;
 use crate::connection::resolver::{Resolver, Topology};
 use crate::connection::runtime::Runtime;
 use crate::error::{Error, Result};
-use crate::handle::propagation::{Propagation, Propagator};
+use crate::handle::propagation::Propagator;
 use crate::handle::spans::TraceIdOf;
 use crate::health::Health;
 use crate::ownership::latest_owners::LatestOwners;
@@ -60,8 +60,6 @@ pub(crate) struct Shared {
     seen: Vec<Arc<AtomicU64>>,
     /// Primitives that are known to exist on their name partition.
     known: Mutex<HashSet<PrimitiveId>>,
-    /// Whether a partition has rejected `omit_previous`. Later puts do not try it again.
-    rejects_omit_previous: AtomicBool,
     settings: Settings,
     request_timeout: Duration,
     grants: Grants,
@@ -71,7 +69,7 @@ pub(crate) struct Shared {
     cleanups: watch::Sender<()>,
     /// Whether the client closes. Each running worker has a receiver.
     closing: watch::Sender<bool>,
-    propagation: Propagation,
+    propagator: Option<Propagator>,
     trace_id_of: Option<TraceIdOf>,
     /// Keeps the embedded node running while the group is in use.
     #[cfg(any(test, feature = "embedded"))]
@@ -117,7 +115,6 @@ impl Shared {
             ownership: OnceLock::new(),
             seen: first.partitions.iter().map(|_| Arc::default()).collect(),
             known: Mutex::default(),
-            rejects_omit_previous: AtomicBool::new(false),
             settings: environment.settings,
             request_timeout: environment.request_timeout,
             grants,
@@ -125,7 +122,7 @@ impl Shared {
             connectivity: Health::default(),
             cleanups: watch::Sender::new(()),
             closing: watch::Sender::new(false),
-            propagation: Propagation::new(environment.propagator),
+            propagator: environment.propagator,
             trace_id_of: environment.trace_id_of,
             #[cfg(any(test, feature = "embedded"))]
             _embedded: environment.embedded,
@@ -264,8 +261,8 @@ impl Group {
         *self.shared.closing.borrow()
     }
 
-    pub(crate) fn propagation(&self) -> &Propagation {
-        &self.shared.propagation
+    pub(crate) fn propagator(&self) -> Option<Propagator> {
+        self.shared.propagator
     }
 
     /// Acquires several locks, all or none. Awaiting the result waits until all are granted.
@@ -295,10 +292,6 @@ impl Group {
 
     pub(crate) fn grants(&self) -> &Grants {
         &self.shared.grants
-    }
-
-    pub(crate) fn rejects_omit_previous(&self) -> &AtomicBool {
-        &self.shared.rejects_omit_previous
     }
 
     pub(crate) fn latest_owners(&self) -> &LatestOwners {

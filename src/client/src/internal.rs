@@ -1,11 +1,12 @@
-//! The requests with which the command line moves a keyspace, undoes a loss and reads the load, and one for a gateway. They are not part of the API.
+//! Requests for the command line and the gateways: imports, exports, undos and diagnostics. They expose messages of the protocol or
+//! skip checks, so they are not part of the API.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::join_all;
 use futures::stream::BoxStream;
+use prost::Message as _;
 use synod_proto::GRANT_METADATA;
 use synod_proto::admin::v1::etcd_probe_client::EtcdProbeClient;
 use synod_proto::admin::v1::load_client::LoadClient;
@@ -32,14 +33,9 @@ use crate::handle::{Handle, decode};
 use crate::partition::Consistency;
 use crate::partition::pipeline::SessionScope;
 pub use crate::primitives::queue::windows::{DuplicateWindow, add_duplicate_windows, duplicate_windows};
-use crate::{Error, ErrorCode, Group, Keyspace, List, Result, clock};
+use crate::{Error, ErrorCode, Group, Keyspace, Result, clock};
 
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// As [`List::trim`]. Returns the number of removed values.
-pub async fn trim_list(list: &List, range: Range<u64>) -> Result<u64> {
-    list.trim_and_count(range).await
-}
 
 /// Gives a primitive its first options, and creates it if it does not exist. From feature level 6 on, fails with
 /// [`ErrorCode::Conflict`] if it has options.

@@ -45,7 +45,7 @@
 //! | Read and watch past revisions, or share data with clients of etcd | [`Keyspace`] |
 //! | Store files and other large data | [`Objects`] |
 //! | Distribute work | [`Queue`], and a [`Worker`](worker::Worker) that runs a function for each message |
-//! | Find, cancel or retry a job | [`Queue::job`], [`Queue::jobs`], [`Queue::cancel`], [`Queue::retry`] |
+//! | Find, cancel or retry a job | [`Queue::status`], [`Queue::job`], [`Queue::jobs`], [`Queue::cancel`], [`Queue::retry`] |
 //! | Publish messages that several consumers read at their own pace | [`Stream`] |
 //! | Count, or assign unique numbers | [`Counter`] |
 //! | Keep statistics of many events in little space | [`Bloom`], [`HyperLogLog`], [`CountMin`], [`TopK`], [`TDigest`] |
@@ -59,7 +59,7 @@
 //! | Reject writes of a process that has lost its lock | [`Map::if_fence`], and `if_fence` of every other primitive |
 //! | Elect a leader | [`Election::run_while_leader`] |
 //! | Notice an outage | [`Group::is_connected`], [`EventStream::is_stale`] |
-//! | Inspect sizes, TTLs and the holders of a lock | [`Group::primitive_details`], [`Group::ttls_left`], [`Lock::details`] |
+//! | Inspect sizes, TTLs and the holders of a lock | [`Group::primitives`], [`Group::ttls_left`], [`Lock::status`] |
 //! | Trace requests and jobs | [`ClientBuilder::tracing`], [`ClientBuilder::trace_propagation`] |
 //! | React to changes | [`Map::events`], and the method `events` of every other primitive |
 //! | Keep a local copy of a map or set | [`Map::watch`], [`Set::watch`] |
@@ -102,6 +102,10 @@
 //! no earlier write was pending. After that write has succeeded, the abandoned write has either been executed or never
 //! will be.
 //!
+//! # Later versions
+//!
+//! Structs of options can get more fields. End their literals with `..Default::default()`.
+//!
 //! # TLS and authentication
 //!
 //! - **Controller.** In a cluster, the client connects to the controller over TLS. A pod reads the CA certificate from
@@ -138,7 +142,6 @@ mod catalog;
 mod client;
 mod clock;
 mod connection;
-mod deprecated;
 #[cfg(any(test, feature = "embedded"))]
 mod embedded;
 mod error;
@@ -149,7 +152,6 @@ mod health;
 mod ownership;
 mod partition;
 mod primitives;
-mod released;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulation;
 
@@ -161,12 +163,11 @@ mod tests;
 extern crate self as synod_client;
 
 pub use builder::ClientBuilder;
-pub use catalog::{PrimitiveDescription, PrimitiveDetails, PrimitiveOptions, PrimitiveUsage};
+pub use catalog::{PrimitiveDescription, PrimitiveOptions, PrimitiveUsage};
 pub use client::Client;
 pub use connection::credentials::Credentials;
 pub use connection::resolver;
 pub use connection::trust::Trust;
-pub use deprecated::*;
 #[cfg(any(test, feature = "embedded"))]
 pub use embedded::EmbeddedBuilder;
 pub use error::{Error, Result};

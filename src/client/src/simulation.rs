@@ -139,7 +139,6 @@ impl SimulatedClient {
 
     /// While its replica is silent, the client asks the others for the leader. Returns the address to ask now, and the frame for a
     /// new stream to it.
-    #[doc(hidden)]
     pub fn poll_leader(
         &mut self,
         now: Monotonic,
@@ -153,7 +152,6 @@ impl SimulatedClient {
     }
 
     /// Handles the reply of a replica to such a frame. The client can drop the connection because of it.
-    #[doc(hidden)]
     pub fn leader_polled(&mut self, now: Monotonic, asked: &str, reply: Reply) {
         let since = self.pipeline.silent_since();
         let Some(poll) = self.poll.as_mut().filter(|poll| Some(poll.since()) == since) else { return };

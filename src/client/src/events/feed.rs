@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use prost::Message as _;
 use synod_proto::primitive::v1 as wire;
 use synod_proto::session::v1::Watch;
 use synod_types::{ErrorCode, Position, PrimitiveId};

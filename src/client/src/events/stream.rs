@@ -19,6 +19,7 @@ use crate::health::Health;
 
 /// A change and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Event<C> {
     /// The partition on which the change happened.
     pub partition: PartitionId,

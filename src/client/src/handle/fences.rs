@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use prost::Message as _;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Describe, FenceGuard, Query};
 use synod_transactions::fences::{confirmation, is_latest, questions};

@@ -1,8 +1,5 @@
 //! Passes the trace context from the producer of a message to its worker.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
-
 use prost::Message;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_types::ErrorCode;
@@ -16,41 +13,11 @@ use crate::error::Result;
 /// The header of W3C Trace Context.
 pub(crate) const TRACEPARENT: &str = "traceparent";
 
-/// How long the client omits an optional field that a partition does not support.
-pub(crate) const OMISSION: Duration = Duration::from_secs(60);
-
 /// The functions of [`ClientBuilder::trace_propagation`](crate::ClientBuilder::trace_propagation).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Propagator {
     pub(crate) traceparent: fn(&Span) -> Option<String>,
     pub(crate) set_parent: fn(&Span, &str),
-}
-
-/// The propagation in one group.
-#[derive(Debug)]
-pub(crate) struct Propagation {
-    propagator: Option<Propagator>,
-    paused_until_nanos: AtomicU64,
-}
-
-impl Propagation {
-    pub(crate) const fn new(propagator: Option<Propagator>) -> Self {
-        Self { propagator, paused_until_nanos: AtomicU64::new(0) }
-    }
-
-    /// The header for the current span.
-    fn traceparent(&self) -> Option<String> {
-        let Propagator { traceparent, .. } = self.propagator?;
-        if clock::now().as_nanos() < self.paused_until_nanos.load(Ordering::Relaxed) {
-            return None;
-        }
-        traceparent(&Span::current())
-    }
-
-    /// Omits the header for a while, because a partition does not support it.
-    fn pause(&self) {
-        self.paused_until_nanos.store((clock::now() + OMISSION).as_nanos(), Ordering::Relaxed);
-    }
 }
 
 impl Handle {
@@ -62,13 +29,15 @@ impl Handle {
         wrap: fn(Q) -> Write,
         add: fn(&mut Q, &str),
     ) -> Result<R> {
-        let (partition, propagation) = (self.name_partition(), self.group.propagation());
-        if let Some(parent) = propagation.traceparent() {
-            let (mut traced, deadline) = (request.clone(), self.deadline());
+        let partition = self.name_partition();
+        if let Some(propagator) = self.group.propagator()
+            && let Some(parent) = (propagator.traceparent)(&Span::current())
+        {
+            let deadline = self.deadline();
+            let mut traced = request.clone();
             add(&mut traced, &parent);
             match self.write(partition, wrap(traced)).await {
                 Err(error) if error.may_have_happened() => return Err(error),
-                Err(error) if error.code() == ErrorCode::NotSupported => propagation.pause(),
                 Err(error) if error.code() == ErrorCode::Invalid => {}
                 // A limit is reported at once, and an overload only at the deadline.
                 Err(error) if error.code() == ErrorCode::ResourceExhausted && clock::now() < deadline => {}
@@ -80,7 +49,7 @@ impl Handle {
 
     /// The span of the job for a message with these headers.
     pub(crate) fn job_span(&self, headers: &[(String, String)]) -> Span {
-        let propagator = self.group.propagation().propagator;
+        let propagator = self.group.propagator();
         if propagator.is_none() && !self.group.is_traced() {
             return Span::none();
         }

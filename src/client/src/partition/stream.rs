@@ -24,7 +24,7 @@ const FRAMES: usize = 2;
 /// Time limit for opening the stream on an established connection.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The metadata of the response with the number of partitions of the group. Nodes of earlier releases send none.
+/// The metadata of the response with the number of partitions of the group.
 const PARTITIONS_METADATA: &str = "synod-partitions";
 
 /// An open stream.

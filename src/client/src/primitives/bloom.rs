@@ -51,6 +51,7 @@ impl Default for Options {
 
 /// The size of a [`Bloom`] filter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Info {
     /// Number of items that were new when they were added.
     pub items: u64,

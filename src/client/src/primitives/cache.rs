@@ -53,6 +53,7 @@ pub enum Policy {
 
 /// Statistics of a cache. All are 0 if the primitive has no limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Stats {
     /// Number of entries.
     pub entries: u64,

@@ -30,6 +30,7 @@ handle! {
 
 /// A change of a [`Counter`]. Writing the same number again is not a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Change {
     /// The new number.
     pub value: i64,

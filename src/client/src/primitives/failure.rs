@@ -31,7 +31,7 @@ pub enum FailureCause {
     Unknown,
 }
 
-/// How the deliveries of a queue or a consumer have ended, from feature level 5 on. The numbers only rise while it exists.
+/// How the deliveries of a queue or a consumer have ended. The numbers only rise while it exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeliveryCounts {

@@ -136,15 +136,11 @@ impl List {
         Ok(response.values.pop().unwrap_or_default())
     }
 
-    /// Removes all values outside of a range, atomically.
+    /// Removes all values outside of a range, atomically. Returns their number.
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
-    pub async fn trim(&self, range: Range<u64>) -> Result<()> {
-        self.trim_and_count(range).await.map(drop)
-    }
-
-    pub(crate) async fn trim_and_count(&self, range: Range<u64>) -> Result<u64> {
+    pub async fn trim(&self, range: Range<u64>) -> Result<u64> {
         let trim =
             Write::ListTrim(wire::TrimRequest { primitive: None, start: range.start, end: Some(range.end) });
         let response: Option<wire::TrimResponse> =

@@ -127,6 +127,7 @@ fn number(stored: &[u8]) -> Option<i64> {
 
 /// The result of a write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Written {
     /// The current version.
     pub version: Version,

@@ -62,14 +62,6 @@ impl Semaphore {
         self.lock().status().await
     }
 
-    /// As [`Semaphore::status`], with the time for which each request has held its permits or waited for them.
-    ///
-    /// # Errors
-    /// See [`Error`](crate::Error).
-    pub async fn details(&self) -> Result<lock::Details> {
-        self.lock().details().await
-    }
-
     /// Returns whether a fencing token belongs to a current holder.
     ///
     /// # Errors

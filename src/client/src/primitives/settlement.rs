@@ -1,4 +1,4 @@
-//! Ends deliveries of a queue or stream, as precisely as the feature level of the partition allows.
+//! Ends deliveries of a queue or stream.
 
 use std::time::Duration;
 
@@ -6,7 +6,6 @@ use bytes::Bytes;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::queue::v1 as queue;
 use synod_proto::stream::v1 as stream;
-use synod_types::ErrorCode;
 
 use crate::clock::{
     millis, {self},
@@ -44,7 +43,7 @@ pub(crate) enum Verdict {
 #[derive(Clone)]
 pub(crate) struct Settlement {
     verdict: Verdict,
-    /// With [`Verdict::Dead`], only for a queue that does not support it.
+    /// Has no effect with [`Verdict::Dead`].
     delay: Option<Duration>,
     error: String,
 }
@@ -80,32 +79,19 @@ impl Settlement {
     }
 
     /// Returns whether a message was still held.
-    pub(crate) async fn send(mut self, handle: &Handle, receipts: &Receipts) -> Result<bool> {
-        loop {
-            let command = self.command(receipts);
-            let error = match handle.write_if_exists::<Settled>(handle.name_partition(), command).await {
-                Err(error) if error.code() == ErrorCode::NotSupported => error,
-                response => return Ok(response?.is_some_and(|settled| settled.count > 0)),
-            };
-            match self.verdict {
-                _ if !self.error.is_empty() => self.error.clear(),
-                Verdict::Excused => self.verdict = Verdict::Unstarted,
-                Verdict::Unstarted => self.verdict = Verdict::Failed,
-                Verdict::Dead => {
-                    tracing::warn!(name = handle.name(), %error, "cannot make a message a dead letter, so it is rejected");
-                    self.verdict = Verdict::Failed;
-                }
-                Verdict::Done | Verdict::Failed => return Err(error),
-            }
-        }
+    pub(crate) async fn send(&self, handle: &Handle, receipts: &Receipts) -> Result<bool> {
+        let command = self.command(receipts);
+        let settled: Option<Settled> = handle.write_if_exists(handle.name_partition(), command).await?;
+        Ok(settled.unwrap_or_default().count > 0)
     }
 
     /// As [`Settlement::send`], through an outage. A return also succeeds with an outdated fencing token.
     pub(crate) async fn persist(&self, handle: &Handle, receipts: &Receipts) -> Result<bool> {
         let unguarded = self.is_return().then(|| handle.unguarded());
-        let (deadline, mut is_uncertain) = (clock::now() + SETTLEMENT_TIMEOUT, false);
+        let deadline = clock::now() + SETTLEMENT_TIMEOUT;
+        let mut is_uncertain = false;
         loop {
-            match self.clone().send(unguarded.as_ref().unwrap_or(handle), receipts).await {
+            match self.send(unguarded.as_ref().unwrap_or(handle), receipts).await {
                 Err(error) if error.can_pass() && clock::now() < deadline => {
                     is_uncertain |= error.may_have_happened()
                 }
@@ -116,9 +102,11 @@ impl Settlement {
     }
 
     fn command(&self, receipts: &Receipts) -> Write {
-        let [unstarted, excused, dead] =
-            [Verdict::Unstarted, Verdict::Excused, Verdict::Dead].map(|it| it == self.verdict);
-        let (delay_ms, error) = (self.delay.filter(|_| !dead).map(millis), self.error.clone());
+        let unstarted = self.verdict == Verdict::Unstarted;
+        let excused = self.verdict == Verdict::Excused;
+        let dead = self.verdict == Verdict::Dead;
+        let delay_ms = if dead { None } else { self.delay.map(millis) };
+        let error = self.error.clone();
         match (receipts, self.verdict) {
             (Receipts::Queue(receipts), Verdict::Done) => {
                 Write::QueueAcknowledge(queue::AcknowledgeRequest {

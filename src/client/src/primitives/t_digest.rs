@@ -48,6 +48,7 @@ impl Default for Options {
 
 /// The number and the range of the values.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[non_exhaustive]
 pub struct Info {
     /// Number of values.
     pub count: u64,

@@ -17,7 +17,7 @@ impl Group {
     /// those that exist and expire. The empty key stands for a whole value, counter, list or sketch.
     ///
     /// # Errors
-    /// [`ErrorCode::NotSupported`](synod_types::ErrorCode::NotSupported) if a replica is too old.
+    /// See [`Error`](crate::Error).
     pub async fn ttls_left<K: Into<String>>(
         &self,
         kind: PrimitiveKind,
@@ -46,11 +46,7 @@ impl Hash {
 
 impl Handle {
     /// With `of_key`, the keys are fields of a hash.
-    pub(crate) async fn ttls(
-        &self,
-        of_key: Option<&str>,
-        keys: Vec<String>,
-    ) -> Result<BTreeMap<String, Duration>> {
+    async fn ttls(&self, of_key: Option<&str>, keys: Vec<String>) -> Result<BTreeMap<String, Duration>> {
         let mut parts = BTreeMap::<PartitionId, Vec<String>>::new();
         for key in keys {
             let place = if self.kind().is_keyed() { of_key.unwrap_or(&key) } else { self.name() };

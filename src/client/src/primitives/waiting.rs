@@ -150,7 +150,7 @@ impl<W: Waits> Drop for Withdrawal<'_, W> {
     fn drop(&mut self) {
         let Some(request_id) = self.request_id.take() else { return };
         let handle = self.handle.unguarded();
-        // Unlike the recall, this works at every feature level.
+        // The recall runs in a task. This is sent at once, so that a later request of the program does not wait behind this one.
         handle.write_detached(
             handle.name_partition(),
             W::withdraw(request_id.clone()),

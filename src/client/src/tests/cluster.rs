@@ -51,8 +51,8 @@ impl Cluster {
         cluster
     }
 
-    pub(super) async fn at_first_level(shape: Shape) -> Self {
-        Self::start(GroupOf::default().at_first_level(), shape).await
+    pub(super) async fn at_oldest_level(shape: Shape) -> Self {
+        Self::start(GroupOf::default().at_oldest_level(), shape).await
     }
 
     async fn start(nodes: GroupOf<Killable>, shape: Shape) -> Self {

@@ -8,7 +8,7 @@ use futures::{FutureExt as _, TryStreamExt as _};
 use synod_harness::soon;
 use synod_types::ErrorCode;
 
-use super::cluster::{Cluster, Shape};
+use super::is_idle;
 use crate::queue::End;
 use crate::{Client, Group};
 
@@ -19,19 +19,14 @@ async fn group(partitions: u32) -> (Client, Group) {
 }
 
 #[tokio::test]
-async fn put_omits_the_previous_value_at_every_feature_level() {
-    let cluster = Cluster::at_first_level(Shape { nodes: 1, ..Shape::default() }).await;
-    for (is_first_level, value) in [(true, "first"), (false, "latest")] {
-        let group = cluster.group().await;
-        let map = group.map("m");
-        map.put("k", "old").await.unwrap();
-        let written = map.put("k", value).skip_if_equal().omit_previous().await.unwrap();
-        assert_eq!(written.previous, None);
-        let previous = map.put("k", "next").await.unwrap().previous.unwrap();
-        assert_eq!((previous.value, previous.version), (value.into(), written.version));
-        assert_eq!(group.rejects_omit_previous().load(std::sync::atomic::Ordering::Relaxed), is_first_level);
-        cluster.nodes.raise_feature_level().await;
-    }
+async fn put_omits_the_previous_value() {
+    let (_client, group) = group(1).await;
+    let map = group.map("m");
+    map.put("k", "old").await.unwrap();
+    let written = map.put("k", "new").skip_if_equal().omit_previous().await.unwrap();
+    assert_eq!(written.previous, None);
+    let previous = map.put("k", "next").await.unwrap().previous.unwrap();
+    assert_eq!((previous.value, previous.version), ("new".into(), written.version));
 }
 
 #[tokio::test]
@@ -90,7 +85,7 @@ async fn waiting_client_gets_the_message_of_another_one() {
     let queue = group.queue("q");
     let receive = queue.receive().wait(Duration::from_secs(20)).into_future();
     let push = async {
-        while queue.counts().await.unwrap().waiting == 0 {
+        while queue.status().await.unwrap().waiting == 0 {
             tokio::task::yield_now().await;
         }
         queue.push(["a"]).await.unwrap();
@@ -98,12 +93,12 @@ async fn waiting_client_gets_the_message_of_another_one() {
     let (received, ()) = tokio::join!(receive, push);
     let message = received.unwrap().pop().unwrap();
     assert_eq!((&*message.value, message.deliveries), (&b"a"[..], 1));
-    assert!(message.reject(None).await.unwrap());
+    assert!(message.reject(None, "").await.unwrap());
     assert!(!message.acknowledge().await.unwrap(), "the receipt is no longer valid");
     let again = queue.receive().await.unwrap().pop().unwrap();
     assert!(again.deliveries == 2 && again.acknowledge().await.unwrap());
     assert!(queue.receive().wait(Duration::from_millis(50)).await.unwrap().is_empty());
-    assert_eq!(queue.counts().await.unwrap(), Default::default());
+    assert!(is_idle(&queue).await);
 }
 
 #[tokio::test]
@@ -145,14 +140,14 @@ async fn blocking_pop_gets_a_message_that_is_moved_from_another_queue() {
     let (from, to) = (group.queue("from"), group.queue("to"));
     from.push(["a", "b"]).await.unwrap();
     let moved = async {
-        while to.counts().await.unwrap().waiting == 0 {
+        while to.status().await.unwrap().waiting == 0 {
             tokio::task::yield_now().await;
         }
         from.move_to("to", End::Back, End::Back).await
     };
     let (popped, moved) = tokio::join!(to.pop_wait(Duration::from_secs(20)), moved);
     assert_eq!((popped.unwrap(), moved.unwrap()), (Some("b".into()), Some("b".into())));
-    assert_eq!(to.counts().await.unwrap(), Default::default());
+    assert!(is_idle(&to).await);
     from.push(["c"]).await.unwrap();
     assert_eq!(from.pop_back_wait(Duration::ZERO).await.unwrap().unwrap(), "c");
     assert_eq!(from.pop(5).await.unwrap(), ["a"]);
@@ -173,14 +168,14 @@ async fn receive_is_withdrawn_before_its_response_and_with_an_outdated_token() {
     let [old, new] = [1, 2].map(|fence| group.queue("q").if_fence_of(&group.lock("l"), crate::Fence(fence)));
     old.ensure().await.unwrap();
     let mut receive = old.receive().wait(Duration::from_secs(3_600)).into_future();
-    while old.counts().await.unwrap().waiting == 0 {
+    while old.status().await.unwrap().waiting == 0 {
         assert!((&mut receive).now_or_never().is_none());
         // This write follows the request, so the future is not polled again.
         old.clear().await.unwrap();
     }
     new.clear().await.unwrap();
     drop(receive);
-    soon("the withdrawal", async { while new.counts().await.unwrap().waiting > 0 {} }).await;
+    soon("the withdrawal", async { while new.status().await.unwrap().waiting > 0 {} }).await;
 }
 
 #[tokio::test]

@@ -209,7 +209,7 @@ async fn queue_reports_deliveries_and_removals() {
     let mut events = queue.events().await.unwrap();
     queue.push(["a", "b", "c"]).await.unwrap();
     queue.pop(2).await.unwrap();
-    assert!(queue.receive().await.unwrap()[0].reject(None).await.unwrap());
+    assert!(queue.receive().await.unwrap()[0].reject(None, "").await.unwrap());
     assert!(queue.receive().await.unwrap()[0].acknowledge().await.unwrap());
     for expected in [
         QueueChange::Pushed { count: 3 },

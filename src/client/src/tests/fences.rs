@@ -63,7 +63,7 @@ async fn bug_waiting_receive_with_an_outdated_token_gets_no_message() {
     let group = client.default_group().await.unwrap();
     let [old, new] = [6, 7].map(|fence| group.queue("q").if_fence_of(&group.lock("l"), Fence(fence)));
     let push = async {
-        while new.counts().await.unwrap().waiting == 0 {}
+        while new.status().await.unwrap().waiting == 0 {}
         new.push(["a"]).await.unwrap();
     };
     let (received, ()) = tokio::join!(old.pop_wait(Duration::from_secs(60)), push);

@@ -8,10 +8,11 @@ use futures::TryStreamExt as _;
 use synod_harness::soon;
 
 use super::cluster::{Cluster, Shape};
-use crate::queue::{JobInfo, JobRecord, JobState};
+use super::is_idle;
+use crate::queue::{JobInfo, JobRecord, JobState, Options, dead_letter_job_id};
 use crate::stream::Listing;
 use crate::worker::Job;
-use crate::{Client, DeliveryFailure, ErrorCode, FailureCause};
+use crate::{Client, DeliveryFailure, ErrorCode, FailureCause, PrimitiveOptions};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
@@ -26,14 +27,13 @@ async fn job_is_found_retried_and_canceled_in_every_state() {
     }
     let taken = queue.receive().max(4).visibility(HOUR).await.unwrap();
     assert_eq!(taken[0].record().headers, [("k".to_owned(), "h".to_owned())]);
-    assert!(taken[0].terminate_with("bad").await.unwrap());
-    assert!(taken[1].reject_with(Some(HOUR), &"€".repeat(400)).await.unwrap());
+    assert!(taken[0].terminate("bad").await.unwrap());
+    assert!(taken[1].reject(Some(HOUR), &"€".repeat(400)).await.unwrap());
     assert!(taken[3].postpone(HOUR).await.unwrap());
 
-    let all = queue.summary().await.unwrap();
+    let all = queue.status().await.unwrap();
     assert_eq!([all.ready, all.delayed, all.running, all.retrying, all.dead], [1; 5]);
     assert!(all.oldest_ready_age.is_some());
-    assert_eq!(queue.counts().await.unwrap().delayed, 2);
     assert_eq!(queue.job("retrying").await.unwrap().unwrap().record.last_error, Some("€".repeat(341)));
     for state in JobState::ALL {
         let id = state.to_string();
@@ -44,6 +44,39 @@ async fn job_is_found_retried_and_canceled_in_every_state() {
         assert_eq!(queue.retry(&id).await, Ok(Some(state)));
         let now = if state == JobState::Running { state } else { JobState::Ready };
         assert_eq!(queue.cancel(&id).await, Ok(Some(now)));
+    }
+}
+
+#[tokio::test]
+async fn dead_letter_is_found_retried_and_canceled_by_its_number() {
+    let client = Client::embedded().await.unwrap();
+    let queue = client.default_group().await.unwrap().queue("jobs");
+    queue.push(["a", "b"]).dead().await.unwrap();
+    let dead: Vec<JobInfo> = queue.jobs(JobState::Dead).try_collect().await.unwrap();
+    let first = dead_letter_job_id(dead[0].dead_letter_id.unwrap());
+    let second = dead_letter_job_id(dead[1].dead_letter_id.unwrap());
+    assert_eq!(queue.job(&second).await.unwrap().unwrap().value, "b");
+
+    assert_eq!(queue.retry(&first).await, Ok(Some(JobState::Dead)));
+    assert_eq!(queue.cancel(&first).await, Ok(None), "the number names only a dead job");
+    assert_eq!(queue.job(&first).await, Ok(None));
+
+    queue.push(["chosen"]).id(&second).await.unwrap();
+    assert_eq!(queue.cancel(&second).await, Ok(Some(JobState::Ready)), "a chosen ID comes first");
+    assert_eq!(queue.cancel(&second).await, Ok(Some(JobState::Dead)));
+    assert_eq!(queue.pop(5).await.unwrap(), ["a"]);
+    assert!(is_idle(&queue).await);
+}
+
+#[tokio::test]
+async fn configure_keeps_a_rate_that_it_does_not_name_and_removes_one_of_zero() {
+    let client = Client::embedded().await.unwrap();
+    let queue = client.default_group().await.unwrap().queue("jobs");
+    for (max_rate, expected) in [(Some(5), 5), (None, 5), (Some(0), 0)] {
+        queue.configure(Options { max_rate, max_deliveries: 3, ..Options::default() }).await.unwrap();
+        let stored = queue.stored_options().await.unwrap().unwrap().of_type;
+        let Some(PrimitiveOptions::Queue(stored)) = stored else { panic!("{stored:?}") };
+        assert_eq!((stored.max_rate.unwrap_or(0), stored.max_deliveries), (expected, 3), "{max_rate:?}");
     }
 }
 
@@ -119,23 +152,22 @@ async fn trace_context_passes_through_a_stream_unless_the_message_has_its_own_or
 }
 
 #[tokio::test]
-async fn earlier_feature_level_rejects_ids_and_runs_workers() {
-    let cluster = Cluster::at_first_level(Shape { nodes: 1, ..Shape::default() }).await;
+async fn oldest_feature_level_has_ids_and_the_answers_of_workers() {
+    let cluster = Cluster::at_oldest_level(Shape { nodes: 1, ..Shape::default() }).await;
     let builder = cluster.builder().trace_propagation(|_| Some(PARENT.to_owned()), |_, _| {});
     let queue = builder.build().await.unwrap().default_group().await.unwrap().queue("jobs");
-    queue.push(["a"]).await.unwrap();
-    assert_eq!(queue.push(["b"]).id("b").await.unwrap_err().code(), ErrorCode::NotSupported);
-    let seen = Mutex::new(Vec::new());
+    queue.push(["a"]).id("a").await.unwrap();
     let work = |job: Job| {
-        seen.lock().unwrap().push(job.deliveries);
         match job.deliveries {
             1 => job.later(Duration::ZERO),
-            2 => job.never(),
+            3 => job.never(),
             _ => {}
         }
-        ready(if job.deliveries < 4 { Err("bad") } else { Ok(()) })
+        ready(Err::<(), _>("bad"))
     };
     let worker = queue.receive().visibility(HOUR).worker().retry_delay(Duration::ZERO).until_empty();
     soon("the job", worker.run(pending::<()>(), work)).await.unwrap();
-    assert_eq!(seen.into_inner().unwrap(), [1, 2, 3, 4]);
+    let JobInfo { state, record, .. } = queue.job("a").await.unwrap().unwrap();
+    assert_eq!((state, record.deliveries, record.excused), (JobState::Dead, 3, 1));
+    assert_eq!(record.last_error.as_deref(), Some("bad"));
 }

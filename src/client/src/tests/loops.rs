@@ -65,7 +65,7 @@ async fn example_sends_one_invoice_for_an_order() {
     for _ in 0..2 {
         assert_eq!(example::invoice(&group).await, Ok(Some(crate::queue::JobState::Ready)));
     }
-    assert_eq!(group.queue("jobs").counts().await.unwrap().ready, 1);
+    assert_eq!(group.queue("jobs").status().await.unwrap().ready, 1);
 }
 
 #[tokio::test]
@@ -123,7 +123,7 @@ async fn job_that_returns_ok_after_its_cancellation_is_not_acknowledged() {
         Ok::<_, &str>(())
     };
     queue.worker().grace(std::time::Duration::ZERO).run(started.notified(), work).await.unwrap();
-    eventually("the message is returned", async || queue.counts().await.unwrap().ready == 1).await;
+    eventually("the message is returned", async || queue.status().await.unwrap().ready == 1).await;
 }
 
 #[tokio::test]

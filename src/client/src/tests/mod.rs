@@ -29,3 +29,9 @@ mod tour;
 mod transactions;
 mod without_watches;
 mod workers;
+
+/// Whether a queue has no message in any state, and no client waits for one.
+async fn is_idle(queue: &crate::Queue) -> bool {
+    let status = queue.status().await.unwrap();
+    [status.ready, status.delayed, status.running, status.retrying, status.dead, status.waiting] == [0; 6]
+}

@@ -65,7 +65,7 @@ fn client_names_its_runtime_after_it_has_shut_down() {
     });
 }
 
-/// Released programs can use handles in `catch_unwind`. A mutex of `parking_lot` in a group would prevent that.
+/// Programs can use handles in `catch_unwind`. A mutex of `parking_lot` in a group would prevent that.
 #[tokio::test]
 async fn handles_are_unwind_safe() {
     let client = crate::Client::embedded().partitions(1).await.unwrap();

@@ -47,7 +47,7 @@ async fn consumer_gets_messages_that_are_published_later() {
     assert_eq!((message.sequence, published.sequence, &*message.payload), (2, 2, &b"a"[..]));
     assert_eq!(message.headers, [("k".to_owned(), "v".to_owned())]);
     delivery.extend().await.unwrap();
-    assert!(delivery.reject(None).await.unwrap() && !delivery.acknowledge().await.unwrap());
+    assert!(delivery.reject(None, "").await.unwrap() && !delivery.acknowledge().await.unwrap());
     assert_eq!(delivery.extend().await.unwrap_err().code(), ErrorCode::NotHeld);
     let again = messages.next().await.unwrap().unwrap();
     assert!(again.deliveries == 2 && again.acknowledge().await.unwrap());

@@ -9,8 +9,9 @@ use synod_harness::{eventually, soon};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::cluster::{Cluster, LEASE, Shape};
+use super::is_idle;
 use super::proxy::Proxy;
-use crate::queue::{Counts, JobState};
+use crate::queue::JobState;
 use crate::stream::{ConsumerOptions, PendingMessage};
 use crate::worker::{Job, Worker};
 use crate::{Client, ErrorCode};
@@ -39,7 +40,7 @@ async fn job_with_one_delivery_survives_a_stop_a_drop_and_a_close() {
     let worker = receive.visibility(HOUR).max_deliveries(1).worker().grace(Duration::ZERO);
 
     soon("the stop", worker.run(started.notified(), |_| hang(&started))).await.unwrap();
-    assert_eq!(queue.counts().await.unwrap().ready, 1);
+    assert_eq!(queue.status().await.unwrap().ready, 1);
 
     tokio::select! {
         ended = worker.run(pending::<()>(), |_| hang(&started)) => panic!("{ended:?}"),
@@ -69,7 +70,7 @@ async fn worker_continues_after_a_panic() {
     };
     let worker = queue.receive().max_deliveries(1).worker().until_empty();
     soon("the queue is empty", worker.run(pending::<()>(), work)).await.unwrap();
-    assert_eq!(queue.counts().await.unwrap().dead, 2);
+    assert_eq!(queue.status().await.unwrap().dead, 2);
 }
 
 #[tokio::test]
@@ -90,7 +91,7 @@ async fn job_of_a_cut_off_worker_is_canceled_without_a_response() {
         cluster.proxies().for_each(Proxy::resume);
     };
     soon("the job is dropped", queue.receive().visibility(LEASE).worker().run(cut_off, work)).await.unwrap();
-    assert_eq!(queue.counts().await.unwrap().ready, 1);
+    assert_eq!(queue.status().await.unwrap().ready, 1);
 }
 
 #[tokio::test]
@@ -110,7 +111,7 @@ async fn success_is_acknowledged_after_the_worker_is_dropped_in_an_outage() {
     }
     cluster.proxies().for_each(Proxy::cut);
     cluster.proxies().for_each(Proxy::resume);
-    eventually("the queue is empty", async || queue.counts().await.unwrap() == Counts::default()).await;
+    eventually("the queue is empty", async || is_idle(&queue).await).await;
 }
 
 #[tokio::test]
@@ -124,8 +125,8 @@ async fn receive_without_a_response_uses_no_delivery() {
     cluster.proxies().for_each(Proxy::resume);
     // This write follows the receive.
     queue.push(["b"]).await.unwrap();
-    eventually("the message is returned", async || queue.counts().await.unwrap().ready == 2).await;
-    assert_eq!(queue.messages().try_next().await.unwrap().unwrap().deliveries, 0);
+    eventually("the message is returned", async || queue.status().await.unwrap().ready == 2).await;
+    assert_eq!(queue.jobs(JobState::Ready).try_next().await.unwrap().unwrap().record.deliveries, 0);
 }
 
 /// How jobs end. The worker stops when the last one starts.

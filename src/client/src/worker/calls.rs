@@ -26,7 +26,7 @@ pub(super) struct Running<'a> {
 impl Calls {
     /// Returns `None` if an earlier call for the job runs.
     pub(super) fn begin<'a>(&'a self, key: &'a Key) -> Option<Running<'a>> {
-        // Before feature level 4, the job of a queue has no ID.
+        // Jobs without an ID cannot be told apart.
         let is_first = key.0.is_empty() || self.0.send_if_modified(|calls| calls.insert(key.clone()));
         is_first.then(|| Running { calls: self, key })
     }

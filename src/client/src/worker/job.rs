@@ -71,8 +71,7 @@ impl Job {
         self.answer.set(Answer::Later(delay));
     }
 
-    /// Makes the message a dead letter, with the error that the function returns. In a queue before feature level 4, this is an ordinary
-    /// failure. Has no effect on a canceled job.
+    /// Makes the message a dead letter, with the error that the function returns. Has no effect on a canceled job.
     pub fn never(&self) {
         self.answer.set(Answer::Never);
     }

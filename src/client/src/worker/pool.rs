@@ -9,7 +9,6 @@ use futures::StreamExt as _;
 use futures::channel::mpsc;
 use futures::future::join;
 use futures::stream::FuturesUnordered;
-use synod_types::{ErrorCode, Monotonic};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
@@ -19,7 +18,6 @@ use super::source::Timing;
 use super::{Job, Worker, call};
 use crate::clock;
 use crate::error::{Error, Result};
-use crate::handle::propagation::OMISSION;
 
 /// Maximum number of messages in one request.
 const BATCH_MAX: usize = 64;
@@ -141,15 +139,11 @@ impl Pool<'_> {
     /// Receives messages until an error that cannot pass, or until there are none for a worker that ends then.
     async fn receive(&self, sender: mpsc::UnboundedSender<(Held, OwnedSemaphorePermit)>) -> Result<()> {
         let name = self.worker.name.clone().unwrap_or_else(default_name);
-        let (mut is_available, mut unnamed_until) = (true, Monotonic::default());
+        let mut is_available = true;
         loop {
-            let name = if clock::now() < unnamed_until { "" } else { name.as_str() };
-            match self.receive_once(name, &sender).await {
+            match self.receive_once(&name, &sender).await {
                 Ok(true) => return Ok(()),
                 Ok(false) => is_available = true,
-                Err(error) if error.code() == ErrorCode::NotSupported && !name.is_empty() => {
-                    unnamed_until = clock::now() + OMISSION;
-                }
                 Err(error) if error.can_pass() => {
                     if std::mem::take(&mut is_available) {
                         tracing::warn!(name = self.name(), %error, "cannot receive messages, will retry");

@@ -85,8 +85,8 @@ impl Source {
     pub(super) async fn is_empty(&self) -> Result<bool> {
         Ok(match self {
             Self::Queue(receive) => {
-                let counts = Queue { handle: receive.handle.clone() }.counts().await?;
-                counts.ready + counts.delayed + counts.received == 0
+                let status = Queue { handle: receive.handle.clone() }.status().await?;
+                status.ready + status.delayed + status.retrying + status.running == 0
             }
             // In this order, because a message moves from the backlog to the pending ones.
             Self::Stream(consumer) => consumer.backlog().await? == 0 && consumer.info().await?.pending == 0,

@@ -8,7 +8,7 @@ use futures::stream::{
 };
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::controller::v1 as wire;
-use synod_types::{Application, ErrorCode, PartitionId, Slot, SlotTable, Term};
+use synod_types::{Application, ErrorCode, PartitionId, Reason, Slot, SlotTable, Term};
 
 use super::{Grant, PartitionTopology, Resolver, Topology};
 use crate::connection::trust::Trust;
@@ -71,7 +71,7 @@ fn topology(group: wire::Group) -> Result<Topology> {
     let mut members = group.partitions.iter().flat_map(|partition| &partition.members).peekable();
     if members.peek().is_some() && members.all(|member| member.endpoint.is_empty()) {
         let message = format!("group \"{}\" has no nodes: {}", group.name, group.message);
-        return Err(Error::new(ErrorCode::Unavailable, message));
+        return Err(Reason::NoNodes.error(message).into());
     }
     let partitions = u32::try_from(group.partitions.len()).unwrap_or(u32::MAX);
     let mut moved = Vec::with_capacity(group.moved_slots.len());
@@ -175,5 +175,6 @@ mod tests {
         let error = topology(group).unwrap_err();
         assert_eq!(error.message(), "group \"sample\" has no nodes: it is hibernated");
         assert!(error.is_retryable());
+        assert_eq!(synod_types::Error::from(error).reason(), Some(Reason::NoNodes));
     }
 }

@@ -69,7 +69,7 @@ pub(crate) fn question() -> ClientFrame {
     ClientFrame { requests: vec![request], ..Default::default() }
 }
 
-/// The leader in the reply to a question. A leader before 0.1.3 does not name itself.
+/// The leader in the reply to a question.
 pub(crate) fn leader_in(reply: Reply) -> Option<LeaderHint> {
     match reply.body? {
         reply::Body::Error(error) => error.leader,

@@ -283,6 +283,20 @@ fn limit_that_is_the_result_of_a_write_is_returned() {
 }
 
 #[test]
+fn write_that_a_node_does_not_support_fails_with_the_version_to_install() {
+    let mut client = Client::in_session();
+    let mut write = client.write("a");
+    let sent = client.send_writes();
+    client.reject(sent[0].0, Error::new(ErrorCode::NotSupported, "unknown command"));
+    let error = write.try_recv().unwrap().unwrap_err();
+    assert_eq!((error.code(), error.may_have_happened()), (ErrorCode::NotSupported, false));
+    assert_eq!(
+        error.message(),
+        "unknown command (this client needs Synod 0.1.3 or later on all nodes, at feature level 5 or higher)"
+    );
+}
+
+#[test]
 fn rejection_of_a_repeated_write_is_ambiguous_unless_it_is_from_the_log() {
     for code in [ErrorCode::NotSupported, ErrorCode::Invalid, ErrorCode::Forbidden] {
         for is_final in [false, true] {

@@ -44,6 +44,7 @@ handle! {
 
 /// The state of an [`Election`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Term {
     /// Number of the term, which increases with each new leader. It is the fencing token of the leader, and 0 if there
     /// is none.

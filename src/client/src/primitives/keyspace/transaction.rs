@@ -129,6 +129,7 @@ fn has_empty_deletion(transaction: &etcd::TxnRequest) -> bool {
 
 /// The result of a transaction. The entries and the deleted keys include those of nested transactions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Transacted {
     /// Whether all conditions of the outermost transaction held.
     pub succeeded: bool,

@@ -16,7 +16,7 @@ mod withdrawal;
 pub use acquire::Acquire;
 pub use acquire_all::{AcquireAll, Guards, LOCKS_MAX};
 pub use guard::Guard;
-pub use status::{Details, Holder, HolderDetails, Status, Waiter, WaiterDetails};
+pub use status::{Holder, Status, Waiter};
 
 use std::time::Duration;
 
@@ -62,6 +62,7 @@ pub enum Mode {
 
 /// An event of a [`Lock`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Change {
     /// The ID of the lock request, as in [`Guard::request_id`].
     pub request_id: String,
@@ -129,20 +130,9 @@ impl Lock {
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn status(&self) -> Result<Status> {
-        Ok(self.wire_status().await?.into())
-    }
-
-    /// As [`Lock::status`], with the time for which each request has held the lock or waited for it.
-    ///
-    /// # Errors
-    /// See [`Error`](crate::Error).
-    pub async fn details(&self) -> Result<Details> {
-        Ok(Details::from_wire(self.wire_status().await?))
-    }
-
-    pub(crate) async fn wire_status(&self) -> Result<wire::GetResponse> {
         let get = operations::get(&self.handle);
-        Ok(self.handle.read(self.handle.name_partition(), get).await?.unwrap_or_default())
+        let response: Option<wire::GetResponse> = self.handle.read(self.handle.name_partition(), get).await?;
+        Ok(response.unwrap_or_default().into())
     }
 
     /// Returns whether a fencing token belongs to a current holder.

@@ -9,6 +9,7 @@ use super::Mode;
 
 /// The holders and the queue of a [`Lock`](crate::Lock).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Status {
     /// The current holders: none, one writer, or any number of readers.
     pub holders: Vec<Holder>,
@@ -22,6 +23,7 @@ pub struct Status {
 
 /// A current holder of a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Holder {
     /// The ID of the granted request, as in [`Guard::request_id`](crate::lock::Guard::request_id).
     pub request_id: String,
@@ -37,10 +39,13 @@ pub struct Holder {
     pub metadata: String,
     /// The number of permits, for a [`Semaphore`](crate::Semaphore).
     pub permits: u64,
+    /// The time since the holder acquired the lock. `None` if the grant was stored without its time.
+    pub held: Option<Duration>,
 }
 
 /// A waiting request for a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Waiter {
     /// The ID of the request.
     pub request_id: String,
@@ -50,6 +55,8 @@ pub struct Waiter {
     pub mode: Mode,
     /// The text that the client provided with [`Acquire::metadata`](crate::lock::Acquire::metadata).
     pub metadata: String,
+    /// The time in the queue. `None` if the request was stored without its time.
+    pub waited: Option<Duration>,
 }
 
 impl From<wire::GetResponse> for Status {
@@ -62,12 +69,14 @@ impl From<wire::GetResponse> for Status {
             lease_left: holder.lease_left_ms.map(Duration::from_millis),
             metadata: holder.metadata,
             permits: holder.permits,
+            held: holder.held_ms.map(Duration::from_millis),
         };
         let waiter = |waiter: wire::get_response::Waiter| Waiter {
             request_id: waiter.request_id,
             session: SessionId(waiter.session_id),
             mode: Mode::from_wire(waiter.mode),
             metadata: waiter.metadata,
+            waited: waiter.waited_ms.map(Duration::from_millis),
         };
         Self {
             holders: response.holders.into_iter().map(holder).collect(),
@@ -75,51 +84,5 @@ impl From<wire::GetResponse> for Status {
             last_fence: Fence(response.last_fence),
             unavailable: Duration::from_millis(response.unavailable_ms),
         }
-    }
-}
-
-/// The holders and the queue of a lock or semaphore, with their ages.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Details {
-    /// The current holders.
-    pub holders: Vec<HolderDetails>,
-    /// The waiting requests, in the order in which they will be granted.
-    pub queue: Vec<WaiterDetails>,
-    /// As [`Status::last_fence`].
-    pub last_fence: Fence,
-    /// As [`Status::unavailable`].
-    pub unavailable: Duration,
-}
-
-/// A current holder, and how long it has held the lock.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct HolderDetails {
-    /// The holder.
-    pub holder: Holder,
-    /// The time since the holder acquired the lock. `None` if that was before feature level 3.
-    pub held: Option<Duration>,
-}
-
-/// A waiting request with its age.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct WaiterDetails {
-    /// The request.
-    pub waiter: Waiter,
-    /// The time in the queue. `None` if the request joined it before feature level 3.
-    pub waited: Option<Duration>,
-}
-
-impl Details {
-    pub(super) fn from_wire(response: wire::GetResponse) -> Self {
-        let held: Vec<_> = response.holders.iter().map(|it| it.held_ms.map(Duration::from_millis)).collect();
-        let waited: Vec<_> =
-            response.queue.iter().map(|it| it.waited_ms.map(Duration::from_millis)).collect();
-        let Status { holders, queue, last_fence, unavailable } = response.into();
-        let holders = holders.into_iter().zip(held).map(|(holder, held)| HolderDetails { holder, held });
-        let queue = queue.into_iter().zip(waited).map(|(waiter, waited)| WaiterDetails { waiter, waited });
-        Self { holders: holders.collect(), queue: queue.collect(), last_fence, unavailable }
     }
 }

@@ -185,7 +185,7 @@ impl Map {
     /// exists.
     ///
     /// # Errors
-    /// [`ErrorCode::NotSupported`](synod_types::ErrorCode::NotSupported) below feature level 5. See also [`Error`](crate::Error).
+    /// See [`Error`](crate::Error).
     pub async fn expire(&self, key: impl Into<String>, ttl: Option<Duration>) -> Result<bool> {
         let request =
             wire::ExpireRequest { primitive: None, key: key.into(), ttl_ms: ttl.map(crate::clock::millis) };

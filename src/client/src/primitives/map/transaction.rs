@@ -46,6 +46,7 @@ pub struct Transaction {
 
 /// The result of one operation of a [`Transaction`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct TransactionResult {
     /// The version of the entry after the operation, or `None` if it does not exist.
     pub version: Option<Version>,
@@ -145,23 +146,6 @@ impl Transaction {
     /// on a partition. Its message starts with the number of the operation. [`ErrorCode::Conflict`] if a key is used twice.
     /// [`ErrorCode::Locked`] if another transaction has used a key for the whole request timeout. See also [`Error`].
     pub async fn commit(self) -> Result<Vec<TransactionResult>> {
-        let skips = self.operations.iter().any(|what| matches!(what, What::Put(put) if put.skip_if_equal));
-        let copy = skips.then(|| self.clone());
-        match (self.execute().await, copy) {
-            // The first feature level does not know the field, and always skips an equal value.
-            (Err(error), Some(mut plain)) if error.code() == ErrorCode::NotSupported => {
-                for what in &mut plain.operations {
-                    if let What::Put(put) = what {
-                        put.skip_if_equal = false;
-                    }
-                }
-                plain.execute().await
-            }
-            (results, _) => results,
-        }
-    }
-
-    async fn execute(self) -> Result<Vec<TransactionResult>> {
         if let Some(problem) = self.problem {
             return Err(problem);
         }

@@ -1,7 +1,5 @@
 //! Writes of a single key.
 
-use std::sync::atomic::Ordering;
-
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
@@ -54,14 +52,13 @@ impl Put {
         self
     }
 
-    /// Leaves the TTL of an existing entry as it is. [`Put::ttl`] then applies only to a new entry. Fails with
-    /// [`ErrorCode::NotSupported`] below feature level 5.
+    /// Leaves the TTL of an existing entry as it is. [`Put::ttl`] then applies only to a new entry.
     pub const fn keep_ttl(mut self) -> Self {
         self.keeps_ttl = true;
         self
     }
 
-    /// Returns no [previous value](Written::previous). From feature level 3 on, this makes the put faster.
+    /// Returns no [previous value](Written::previous), which makes the put faster.
     pub const fn omit_previous(mut self) -> Self {
         self.request.omit_previous = true;
         self
@@ -74,6 +71,7 @@ impl IntoFuture for Put {
 
     fn into_future(self) -> Self::IntoFuture {
         if self.expected == ABSENT {
+            // In a put of the protocol, the version 0 means that there is no condition. An insert has the wanted one.
             let wire::PutRequest { key, value, ttl_ms, .. } = self.request;
             let request = wire::InsertRequest { primitive: None, key, value, ttl_ms };
             let insert = Insert { handle: self.handle, request }.into_future();
@@ -85,26 +83,10 @@ impl IntoFuture for Put {
         async move {
             let expected_version = expected(self.expected)?;
             let partition = self.handle.partition_of(&self.request.key);
-            let (rejects, omits) = (self.handle.group.rejects_omit_previous(), self.request.omit_previous);
-            let omit_previous = omits && !rejects.load(Ordering::Relaxed);
-            let mut put = wire::PutRequest { expected_version, omit_previous, ..self.request };
-            let response: wire::PutResponse = loop {
-                if self.keeps_ttl {
-                    break self.handle.write(partition, Write::MapPutKeepTtl(put)).await?;
-                }
-                let spare = (put.omit_previous || put.skip_if_equal).then(|| put.clone());
-                put = match (self.handle.write(partition, Write::MapPut(put)).await, spare) {
-                    (Err(error), Some(spare)) if error.code() == ErrorCode::NotSupported => spare,
-                    (response, _) => break response?,
-                };
-                if std::mem::take(&mut put.omit_previous) {
-                    rejects.store(true, Ordering::Relaxed);
-                } else {
-                    // The first feature level does not know the field, and always skips an equal value.
-                    put.skip_if_equal = false;
-                }
-            };
-            Ok(written(response.version, response.previous.filter(|_| !omits)))
+            let request = wire::PutRequest { expected_version, ..self.request };
+            let put = if self.keeps_ttl { Write::MapPutKeepTtl(request) } else { Write::MapPut(request) };
+            let response: wire::PutResponse = self.handle.write(partition, put).await?;
+            Ok(written(response.version, response.previous))
         }
         .boxed()
     }
@@ -166,8 +148,7 @@ impl Update {
         self
     }
 
-    /// Leaves the TTL of the entry as it is. Fails with [`ErrorCode::Invalid`] together with [`Update::ttl`], and with
-    /// [`ErrorCode::NotSupported`] below feature level 5.
+    /// Leaves the TTL of the entry as it is. Fails with [`ErrorCode::Invalid`] together with [`Update::ttl`].
     pub const fn keep_ttl(mut self) -> Self {
         self.keeps_ttl = true;
         self
@@ -225,6 +206,7 @@ impl IntoFuture for Remove {
             let partition = self.handle.partition_of(&self.key);
             let request = wire::RemoveRequest { primitive: None, key: self.key, expected_version };
             let remove = Write::MapRemove(request);
+            // A missing key is an error only if the caller expects a version of it.
             let response: Option<wire::RemoveResponse> = match self.expected {
                 Some(_) => Some(self.handle.write(partition, remove).await?),
                 None => self.handle.write_if_exists(partition, remove).await?,

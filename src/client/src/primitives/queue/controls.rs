@@ -1,71 +1,76 @@
-//! The pause, the maximum rate and the maximum age of dead letters.
+//! The options and the pause of a queue.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::queue::v1 as wire;
 
-use super::{Options, Queue};
+use super::Queue;
 use crate::clock::millis;
 use crate::error::Result;
 use crate::primitives::options;
 
-/// All options of a queue, for [`Queue::configure_with`]. Those with a method here keep their stored values unless you set them.
+/// Options of a queue. Changes apply to later requests. A lower maximum of deliveries also applies to ready messages.
 ///
 /// ```
 /// # use std::time::Duration;
-/// use synod_client::queue::{Options, Settings};
+/// use synod_client::queue::Options;
 ///
-/// let settings = Settings::from(Options { max_deliveries: 5, ..Options::default() }).max_rate(10).rate_period(Duration::from_secs(60));
+/// let options = Options {
+///     max_deliveries: 5,
+///     max_rate: Some(10),
+///     rate_period: Some(Duration::from_secs(60)),
+///     ..Options::default()
+/// };
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[must_use]
-#[non_exhaustive]
-pub struct Settings(wire::Options);
-
-impl From<Options> for Settings {
-    fn from(Options { max_len, default_ttl, max_deliveries }: Options) -> Self {
-        let shared = options::Options { max_len, default_ttl }.into_wire();
-        let (max_len, default_ttl_ms) = (shared.max_len, shared.default_ttl_ms);
-        Self(wire::Options { max_len, default_ttl_ms, max_deliveries, ..Default::default() })
-    }
+pub struct Options {
+    /// Maximum number of messages, with delayed and received ones and dead letters. Pushing more fails with
+    /// [`ErrorCode::ResourceExhausted`](synod_types::ErrorCode::ResourceExhausted).
+    pub max_len: Option<NonZeroU64>,
+    /// The default of [`Push::ttl`](super::Push::ttl).
+    pub default_ttl: Option<Duration>,
+    /// The default of [`Receive::max_deliveries`](super::Receive::max_deliveries). 0: no limit.
+    pub max_deliveries: u32,
+    /// Allows this many deliveries in each period, to all workers together, evenly spaced. Up to 1,000,000. 0: no limit.
+    /// `None` keeps the stored rate.
+    pub max_rate: Option<u32>,
+    /// The period of the maximum rate, up to 24 hours. Zero: 1 second, as at first. `None` keeps the stored period.
+    pub rate_period: Option<Duration>,
+    /// Removes each dead letter after this time. Zero: it stays. `None` keeps the stored age.
+    pub dead_max_age: Option<Duration>,
 }
 
-impl Settings {
-    /// Allows this many deliveries in each period, to all workers together, evenly spaced. Up to 1,000,000. 0: no limit.
-    pub fn max_rate(self, deliveries: u32) -> Self {
-        Self(wire::Options { max_rate: Some(deliveries), ..self.0 })
-    }
-
-    /// Sets the period of the maximum rate, up to 24 hours. Zero: 1 second, as at first.
-    pub fn rate_period(self, period: Duration) -> Self {
-        Self(wire::Options {
-            rate_period_ms: Some(millis(period).max(u64::from(!period.is_zero()))),
-            ..self.0
-        })
-    }
-
-    /// Removes each dead letter after this time. Zero: it stays.
-    pub fn dead_max_age(self, age: Duration) -> Self {
-        Self(wire::Options { dead_max_age_ms: Some(millis(age).max(u64::from(!age.is_zero()))), ..self.0 })
+impl Options {
+    fn into_wire(self) -> wire::Options {
+        let shared = options::Options { max_len: self.max_len, default_ttl: self.default_ttl }.into_wire();
+        wire::Options {
+            max_len: shared.max_len,
+            default_ttl_ms: shared.default_ttl_ms,
+            max_deliveries: self.max_deliveries,
+            max_rate: self.max_rate,
+            rate_period_ms: self.rate_period.map(millis),
+            dead_max_age_ms: self.dead_max_age.map(millis),
+        }
     }
 }
 
 impl Queue {
-    /// As [`Queue::configure`], with a maximum rate or a maximum age of dead letters.
+    /// Creates the primitive with these options, or replaces its options.
     ///
     /// # Errors
-    /// [`ErrorCode::NotSupported`](synod_types::ErrorCode::NotSupported) for these before feature level 5. See also [`Error`](crate::Error).
-    pub async fn configure_with(&self, settings: Settings) -> Result<()> {
-        self.handle.configure(OfType::Queue(settings.0)).await
+    /// See [`Error`](crate::Error).
+    pub async fn configure(&self, options: Options) -> Result<()> {
+        self.handle.configure(OfType::Queue(options.into_wire())).await
     }
 
     /// Stops all deliveries until [`Queue::resume`], also after new options. The queue still accepts pushes, and running jobs
     /// continue. Returns whether it was paused before.
     ///
     /// # Errors
-    /// [`ErrorCode::NotSupported`](synod_types::ErrorCode::NotSupported) before feature level 5. See also [`Error`](crate::Error).
+    /// See [`Error`](crate::Error).
     pub async fn pause(&self) -> Result<bool> {
         self.set_paused(true).await
     }
@@ -73,7 +78,7 @@ impl Queue {
     /// Ends a pause. Returns whether there was one.
     ///
     /// # Errors
-    /// As [`Queue::pause`].
+    /// See [`Error`](crate::Error).
     pub async fn resume(&self) -> Result<bool> {
         self.set_paused(false).await
     }

@@ -14,9 +14,26 @@ use synod_proto::queue::v1 as wire;
 use super::Queue;
 use crate::clock::unix_millis;
 use crate::error::Result;
-use crate::primitives::non_empty;
 use crate::primitives::settlement::error_text;
+use crate::primitives::{non_empty, pages};
 use crate::{DeliveryCounts, DeliveryFailure};
+
+/// What an ID starts with that names a dead letter by its number.
+const DEAD_LETTER_PREFIX: &str = "@dead-";
+
+/// An ID for the dead letter with this [number](JobInfo::dead_letter_id), for [`Queue::job`], [`Queue::retry`] and
+/// [`Queue::cancel`]. It names the job only while the job is dead.
+///
+/// A dead letter that was stored before feature level 4 has no other ID, so [`Queue::jobs`] lists it with this one.
+pub fn dead_letter_job_id(number: u64) -> String {
+    format!("{DEAD_LETTER_PREFIX}{number}")
+}
+
+fn dead_letter_number(id: &str) -> Option<u64> {
+    let digits = id.strip_prefix(DEAD_LETTER_PREFIX)?;
+    // `parse` would also accept a sign.
+    if digits.starts_with('+') { None } else { digits.parse().ok() }
+}
 
 /// Where a message of a queue or a consumer is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -39,7 +56,7 @@ impl JobState {
     pub const ALL: [Self; 5] = [Self::Ready, Self::Delayed, Self::Running, Self::Retrying, Self::Dead];
 
     pub(crate) fn from_wire(state: MessageState) -> Option<Self> {
-        Self::ALL.into_iter().find(|it| it.into_wire() == state)
+        Self::ALL.into_iter().find(|known| known.into_wire() == state)
     }
 
     const fn into_wire(self) -> MessageState {
@@ -65,7 +82,7 @@ impl fmt::Display for JobState {
     }
 }
 
-/// The identity and the history of a message. Most of it is stored only from feature level 4 on.
+/// The identity and the history of a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobRecord {
@@ -137,16 +154,19 @@ pub struct JobInfo {
     pub ttl_left: Option<Duration>,
     /// The worker of a running message, or the last one of a retrying or dead one.
     pub worker: Option<String>,
-    /// For a dead letter: the ID for [`Queue::redrive_one`].
+    /// For a dead letter: its number, see [`dead_letter_job_id`].
     pub dead_letter_id: Option<u64>,
 }
 
 impl JobInfo {
-    /// An older replica reports no state, so the message gets the `expected` one.
-    fn from_wire(mut message: wire::Message, expected: JobState) -> Self {
-        let state = JobState::from_wire(message.state()).unwrap_or(expected);
+    fn from_wire(mut message: wire::Message) -> Self {
+        let state = JobState::from_wire(message.state()).unwrap_or(JobState::Ready);
+        let mut record = JobRecord::take_from(&mut message);
+        if state == JobState::Dead && record.id.is_empty() {
+            record.id = dead_letter_job_id(message.dead_letter_id);
+        }
         Self {
-            record: JobRecord::take_from(&mut message),
+            record,
             value: message.value,
             priority: u8::try_from(message.priority).unwrap_or(u8::MAX),
             state,
@@ -159,17 +179,17 @@ impl JobInfo {
     }
 }
 
-/// The number of messages in each [`JobState`].
+/// The number of messages in each [`JobState`], and the activity of a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Summary {
+pub struct Status {
     /// Messages that can be delivered now.
     pub ready: u64,
     /// Postponed messages, without the retrying ones.
     pub delayed: u64,
     /// Messages that were delivered and not acknowledged.
     pub running: u64,
-    /// Messages that wait after a failure. Before feature level 4, they count as delayed.
+    /// Messages that wait after a failure.
     pub retrying: u64,
     /// Dead letters.
     pub dead: u64,
@@ -193,54 +213,52 @@ impl Queue {
     pub async fn job(&self, id: &str) -> Result<Option<JobInfo>> {
         let get = Read::QueueGet(wire::GetRequest { primitive: None, id: id.to_owned() });
         let found: Option<wire::GetResponse> = self.handle.read(self.handle.name_partition(), get).await?;
-        Ok(found.and_then(|it| it.message).map(|message| JobInfo::from_wire(message, JobState::Ready)))
+        if let Some(message) = found.unwrap_or_default().message {
+            return Ok(Some(JobInfo::from_wire(message)));
+        }
+        let Some(number) = dead_letter_number(id) else { return Ok(None) };
+        // No request reads a dead letter by its number.
+        let has_number = |job: &JobInfo| std::future::ready(job.dead_letter_id == Some(number));
+        self.jobs(JobState::Dead).try_filter(has_number).try_next().await
     }
 
-    /// Streams the messages in a state, without delivering them. The stream ends after an error.
+    /// Streams the messages in a state, without delivering them. Ready ones come in the order of delivery. The stream ends
+    /// after an error.
     pub fn jobs(&self, state: JobState) -> BoxStream<'static, Result<JobInfo>> {
-        let messages = match state {
-            // Older replicas also list these.
-            JobState::Ready | JobState::Dead => {
-                self.wire_messages(state == JobState::Dead, MessageState::Unspecified)
-            }
-            _ => self.wire_messages(false, state.into_wire()),
-        };
-        messages.map_ok(move |message| JobInfo::from_wire(message, state)).boxed()
+        let handle = self.handle.clone();
+        let state = i32::from(state.into_wire());
+        let messages = pages::pages(Bytes::new(), move |after| {
+            let handle = handle.clone();
+            Box::pin(async move {
+                let list = Read::QueueList(wire::ListRequest { after, state, ..Default::default() });
+                let page: Option<wire::ListResponse> = handle.read(handle.name_partition(), list).await?;
+                let wire::ListResponse { messages, next } = page.unwrap_or_default();
+                Ok((messages, Some(next).filter(|next| !next.is_empty())))
+            })
+        });
+        messages.map_ok(JobInfo::from_wire).boxed()
     }
 
-    /// Returns the number of messages in each state, and the age of the oldest ready one.
+    /// Returns the number of messages in each state, the age of the oldest ready one, and how the deliveries have ended.
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
-    pub async fn summary(&self) -> Result<Summary> {
+    pub async fn status(&self) -> Result<Status> {
         let len = Read::QueueLen(wire::LenRequest::default());
         let found: Option<wire::LenResponse> = self.handle.read(self.handle.name_partition(), len).await?;
-        let wire::LenResponse {
-            ready,
-            delayed,
-            received,
-            dead,
-            waiting,
-            retrying,
-            oldest_ready_age_ms,
-            outcomes,
-            paused,
-            suspects,
-        } = found.unwrap_or_default();
-        let (delayed, oldest_ready_age) =
-            (delayed.saturating_sub(retrying), oldest_ready_age_ms.map(Duration::from_millis));
-        let outcomes = DeliveryCounts::from_wire(outcomes);
-        Ok(Summary {
-            ready,
-            delayed,
-            running: received,
-            retrying,
-            dead,
-            waiting,
-            oldest_ready_age,
-            suspects,
-            outcomes,
-            paused,
+        let found = found.unwrap_or_default();
+        Ok(Status {
+            ready: found.ready,
+            // The protocol counts the retrying messages as delayed, too.
+            delayed: found.delayed.saturating_sub(found.retrying),
+            running: found.received,
+            retrying: found.retrying,
+            dead: found.dead,
+            waiting: found.waiting,
+            oldest_ready_age: found.oldest_ready_age_ms.map(Duration::from_millis),
+            suspects: found.suspects,
+            outcomes: DeliveryCounts::from_wire(found.outcomes),
+            paused: found.paused,
         })
     }
 
@@ -248,23 +266,64 @@ impl Queue {
     /// job when it next extends the message.
     ///
     /// # Errors
-    /// [`ErrorCode::NotSupported`](synod_types::ErrorCode::NotSupported) before feature level 4. See also [`Error`](crate::Error).
+    /// See [`Error`](crate::Error).
     pub async fn cancel(&self, id: &str) -> Result<Option<JobState>> {
         let cancel = Write::QueueCancel(wire::CancelRequest { primitive: None, id: id.to_owned() });
         let response: Option<wire::CancelResponse> =
             self.handle.write_if_exists(self.handle.name_partition(), cancel).await?;
-        Ok(JobState::from_wire(response.unwrap_or_default().previous()))
+        match JobState::from_wire(response.unwrap_or_default().previous()) {
+            None => self.move_dead_letter(id, true).await,
+            previous => Ok(previous),
+        }
     }
 
     /// Makes the message with an ID ready now, if it is delayed, retrying or dead. Returns the state that it had, or `None` if it is not
     /// in the queue.
     ///
     /// # Errors
-    /// As [`Queue::cancel`].
+    /// See [`Error`](crate::Error).
     pub async fn retry(&self, id: &str) -> Result<Option<JobState>> {
         let retry = Write::QueueRetry(wire::RetryRequest { primitive: None, id: id.to_owned() });
         let response: Option<wire::RetryResponse> =
             self.handle.write_if_exists(self.handle.name_partition(), retry).await?;
-        Ok(JobState::from_wire(response.unwrap_or_default().previous()))
+        match JobState::from_wire(response.unwrap_or_default().previous()) {
+            None => self.move_dead_letter(id, false).await,
+            previous => Ok(previous),
+        }
+    }
+
+    /// Redrives or discards a dead letter, if the ID is a [`dead_letter_job_id`]. A producer can choose such an ID, too, so the
+    /// callers first look for a job that has it.
+    async fn move_dead_letter(&self, id: &str, discard: bool) -> Result<Option<JobState>> {
+        let Some(dead_letter_id) = dead_letter_number(id) else { return Ok(None) };
+        let redrive =
+            Write::QueueRedriveOne(wire::RedriveOneRequest { primitive: None, discard, dead_letter_id });
+        let response: Option<wire::RedriveResponse> =
+            self.handle.write_if_exists(self.handle.name_partition(), redrive).await?;
+        let was_dead = response.unwrap_or_default().moved > 0;
+        Ok(was_dead.then_some(JobState::Dead))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dead_letter_without_an_id_is_named_by_its_number() {
+        let id_in = |state: MessageState| {
+            let message = wire::Message { state: state.into(), dead_letter_id: 17, ..Default::default() };
+            JobInfo::from_wire(message).record.id
+        };
+        assert_eq!(id_in(MessageState::Dead), "@dead-17");
+        assert_eq!(id_in(MessageState::Delayed), "");
+    }
+
+    #[test]
+    fn only_digits_after_the_prefix_name_a_dead_letter() {
+        assert_eq!(dead_letter_number(&dead_letter_job_id(u64::MAX)), Some(u64::MAX));
+        for id in ["17", "@dead-", "@dead-+17", "@dead--17", "@dead-17x", "@dead-18446744073709551616"] {
+            assert_eq!(dead_letter_number(id), None, "{id}");
+        }
     }
 }

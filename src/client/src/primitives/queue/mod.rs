@@ -7,27 +7,20 @@ mod push;
 mod receive;
 pub(crate) mod windows;
 
-use std::num::NonZeroU64;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::stream::BoxStream;
-use futures::{StreamExt as _, TryStreamExt as _};
-use synod_proto::primitive::v1::MessageState;
 use synod_proto::primitive::v1::command::Operation as Write;
-use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::queue::v1 as wire;
 
 pub use self::change::Change;
-pub use self::controls::Settings;
-pub use self::jobs::{JobInfo, JobRecord, JobState, Summary};
+pub use self::controls::Options;
+pub use self::jobs::{JobInfo, JobRecord, JobState, Status, dead_letter_job_id};
 pub use self::push::{Enqueued, Push};
 pub use self::receive::Receive;
 pub use super::moves::End;
-use super::pages;
 use super::settlement::{Receipts, Settlement, Verdict};
 use super::versions::versioned;
-use crate::DeliveryFailure;
 use crate::clock::{
     millis, {self},
 };
@@ -60,79 +53,6 @@ handle! {
     /// # }
     /// ```
     Queue, Queue
-}
-
-/// Options of a queue. Changes apply to later requests. A lower maximum of deliveries also applies to ready messages.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Options {
-    /// Maximum number of messages, with delayed and received ones and dead letters. Pushing more fails with
-    /// [`ErrorCode::ResourceExhausted`](synod_types::ErrorCode::ResourceExhausted).
-    pub max_len: Option<NonZeroU64>,
-    /// The default of [`Push::ttl`].
-    pub default_ttl: Option<Duration>,
-    /// The default of [`Receive::max_deliveries`]. 0: no limit.
-    pub max_deliveries: u32,
-}
-
-/// The number of messages in a [`Queue`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// Messages that can be delivered now.
-    pub ready: u64,
-    /// Messages whose delay has not ended.
-    pub delayed: u64,
-    /// Messages that were delivered and not acknowledged.
-    pub received: u64,
-    /// Messages that were delivered too often.
-    pub dead: u64,
-    /// Clients that wait for a message.
-    pub waiting: u64,
-}
-
-/// A message in a [`Queue`], read without a delivery.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Message {
-    /// The bytes.
-    pub value: Bytes,
-    /// How often it was delivered.
-    pub deliveries: u32,
-    /// The priority.
-    pub priority: u8,
-}
-
-impl From<wire::Message> for Message {
-    fn from(wire::Message { value, deliveries, priority, .. }: wire::Message) -> Self {
-        Self { value, deliveries, priority: u8::try_from(priority).unwrap_or(u8::MAX) }
-    }
-}
-
-/// A message that can be delivered now.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ReadyMessage {
-    /// The message.
-    pub message: Message,
-    /// The remaining time to live. `None` if the message does not expire, or the replica is too old to report it.
-    pub ttl_left: Option<Duration>,
-}
-
-/// A message that was delivered too often.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct DeadLetter {
-    /// Identifies it, for [`Queue::redrive_one`] and [`Queue::discard_dead_letter`].
-    pub id: u64,
-    /// The message.
-    pub message: Message,
-    /// When and why it failed. `None` if that was before feature level 3.
-    pub failure: Option<DeliveryFailure>,
-}
-
-impl From<wire::Message> for DeadLetter {
-    fn from(message: wire::Message) -> Self {
-        let failure = message.failure.map(DeliveryFailure::from_wire);
-        Self { id: message.dead_letter_id, message: message.into(), failure }
-    }
 }
 
 versioned!(Queue, QueueVersion);
@@ -229,65 +149,7 @@ impl Queue {
         Ok(response.unwrap_or_default().values)
     }
 
-    /// Returns the number of messages.
-    ///
-    /// # Errors
-    /// See [`Error`](crate::Error).
-    pub async fn counts(&self) -> Result<Counts> {
-        let Summary { ready, delayed, running, retrying, dead, waiting, .. } = self.summary().await?;
-        Ok(Counts { ready, delayed: delayed + retrying, received: running, dead, waiting })
-    }
-
-    /// Streams the messages that are ready, in the order of delivery, without delivering them. The stream ends after an
-    /// error.
-    ///
-    /// Messages have no stable position, so the stream always starts at the front. Use `skip` and `take` for a part of it.
-    pub fn messages(&self) -> BoxStream<'static, Result<Message>> {
-        self.listed(false, From::from)
-    }
-
-    /// As [`Queue::messages`], with their remaining times to live.
-    pub fn messages_with_ttls(&self) -> BoxStream<'static, Result<ReadyMessage>> {
-        self.listed(false, |message| ReadyMessage {
-            ttl_left: message.ttl_left_ms.map(Duration::from_millis),
-            message: message.into(),
-        })
-    }
-
-    /// Streams the dead letters: messages that were delivered as often as [`Receive::max_deliveries`] allows.
-    pub fn dead_letters(&self) -> BoxStream<'static, Result<Message>> {
-        self.listed(true, From::from)
-    }
-
-    /// As [`Queue::dead_letters`], with their IDs.
-    pub fn dead_letters_with_ids(&self) -> BoxStream<'static, Result<DeadLetter>> {
-        self.listed(true, From::from)
-    }
-
-    /// Streams the dead letters or the ready messages.
-    pub(crate) fn listed<M: Send + 'static>(
-        &self,
-        dead: bool,
-        convert: fn(wire::Message) -> M,
-    ) -> BoxStream<'static, Result<M>> {
-        self.wire_messages(dead, MessageState::Unspecified).map_ok(convert).boxed()
-    }
-
-    fn wire_messages(&self, dead: bool, state: MessageState) -> BoxStream<'static, Result<wire::Message>> {
-        let (handle, state) = (self.handle.clone(), i32::from(state));
-        pages::pages(Bytes::new(), move |after| {
-            let handle = handle.clone();
-            Box::pin(async move {
-                let list =
-                    Read::QueueList(wire::ListRequest { primitive: None, dead, after, limit: 0, state });
-                let page: Option<wire::ListResponse> = handle.read(handle.name_partition(), list).await?;
-                let wire::ListResponse { messages, next } = page.unwrap_or_default();
-                Ok((messages, Some(next).filter(|next| !next.is_empty())))
-            })
-        })
-    }
-
-    /// Returns all dead letters to the end of the queue. Returns their number.
+    /// Returns all dead letters to the end of the queue. Returns their number. For a single one, use [`Queue::retry`].
     ///
     /// # Errors
     /// See [`Error`](crate::Error). After an error, some of them might have been returned.
@@ -295,7 +157,7 @@ impl Queue {
         self.move_dead_letters(false).await
     }
 
-    /// Removes all dead letters. Returns their number.
+    /// Removes all dead letters. Returns their number. For a single one, use [`Queue::cancel`].
     ///
     /// # Errors
     /// See [`Error`](crate::Error). After an error, some of them might have been removed.
@@ -303,32 +165,9 @@ impl Queue {
         self.move_dead_letters(true).await
     }
 
-    /// Returns one [dead letter](Queue::dead_letters_with_ids) to the end of the queue. Returns whether it existed.
-    ///
-    /// # Errors
-    /// [`ErrorCode::NotSupported`](synod_types::ErrorCode::NotSupported) at feature level 1. See also [`Error`](crate::Error).
-    pub async fn redrive_one(&self, id: u64) -> Result<bool> {
-        self.move_dead_letter(id, false).await
-    }
-
-    /// Removes one dead letter. Returns whether it existed.
-    ///
-    /// # Errors
-    /// As [`Queue::redrive_one`].
-    pub async fn discard_dead_letter(&self, id: u64) -> Result<bool> {
-        self.move_dead_letter(id, true).await
-    }
-
-    async fn move_dead_letter(&self, dead_letter_id: u64, discard: bool) -> Result<bool> {
-        let redrive =
-            Write::QueueRedriveOne(wire::RedriveOneRequest { primitive: None, discard, dead_letter_id });
-        let response: Option<wire::RedriveResponse> =
-            self.handle.write_if_exists(self.handle.name_partition(), redrive).await?;
-        Ok(response.unwrap_or_default().moved > 0)
-    }
-
     async fn move_dead_letters(&self, discard: bool) -> Result<u64> {
-        let (mut handle, mut total) = (self.handle.clone(), 0);
+        let mut handle = self.handle.clone();
+        let mut total = 0;
         loop {
             let redrive = Write::QueueRedrive(wire::RedriveRequest { primitive: None, discard, count: 0 });
             let response: Option<wire::RedriveResponse> =
@@ -362,14 +201,6 @@ impl Queue {
     /// See [`Error`](crate::Error).
     pub async fn move_to(&self, destination: &str, from: End, to: End) -> Result<Option<Bytes>> {
         super::moves::send(&self.handle, Write::QueueMove, destination, (from, to)).await
-    }
-
-    /// Creates the primitive with these options, or replaces its options.
-    ///
-    /// # Errors
-    /// See [`Error`](crate::Error).
-    pub async fn configure(&self, options: Options) -> Result<()> {
-        self.configure_with(options.into()).await
     }
 
     /// Subscribes to all changes from now on. Use [`Queue::receive`] to wait for messages.
@@ -411,16 +242,16 @@ impl Delivery {
     }
 
     /// Returns the message to its place in the queue, or lets it be delivered again after a delay. Returns `false` if it was
-    /// already delivered again.
+    /// already delivered again. The first 1,024 bytes of `error` are stored as the reason, which can be empty.
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
-    pub async fn reject(&self, delay: Option<Duration>) -> Result<bool> {
-        self.reject_with(delay, "").await
+    pub async fn reject(&self, delay: Option<Duration>, error: &str) -> Result<bool> {
+        self.settle(Settlement::new(Verdict::Failed).delay(delay).error(error)).await
     }
 
-    /// Returns a message on which no work has begun. This delivery does not count toward a maximum, from feature level 3 on. Returns
-    /// `false` if the message was already delivered again.
+    /// Returns a message on which no work has begun. This delivery does not count toward a maximum. Returns `false` if the
+    /// message was already delivered again.
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
@@ -428,16 +259,8 @@ impl Delivery {
         self.settle(Settlement::new(Verdict::Unstarted)).await
     }
 
-    /// As [`Delivery::reject`], with the reason. Its first 1,024 bytes are stored, from feature level 4 on.
-    ///
-    /// # Errors
-    /// See [`Error`](crate::Error).
-    pub async fn reject_with(&self, delay: Option<Duration>, error: &str) -> Result<bool> {
-        self.settle(Settlement::new(Verdict::Failed).delay(delay).error(error)).await
-    }
-
-    /// Lets the message be delivered again after a delay. This delivery does not count toward a maximum, from feature level 3 on.
-    /// Returns `false` if the message was already delivered again.
+    /// Lets the message be delivered again after a delay. This delivery does not count toward a maximum. Returns `false` if the
+    /// message was already delivered again.
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
@@ -445,12 +268,12 @@ impl Delivery {
         self.settle(Settlement::new(Verdict::Excused).delay(Some(delay))).await
     }
 
-    /// Makes the message a dead letter, with the reason. Before feature level 4, rejects it and logs a warning. Returns `false` if the
-    /// message was already delivered again.
+    /// Makes the message a dead letter, with a reason as in [`Delivery::reject`]. Returns `false` if the message was already
+    /// delivered again.
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
-    pub async fn terminate_with(&self, error: &str) -> Result<bool> {
+    pub async fn terminate(&self, error: &str) -> Result<bool> {
         self.settle(Settlement::new(Verdict::Dead).error(error)).await
     }
 

@@ -26,8 +26,6 @@ pub struct Enqueued {
 }
 
 /// A pending [`Queue::push`](super::Queue::push). Awaiting it sends the write.
-///
-/// IDs, headers and records require feature level 4.
 #[derive(Clone, Debug)]
 #[must_use = "nothing is written until it is awaited"]
 pub struct Push {
@@ -103,7 +101,7 @@ impl Push {
     /// Sends the write, and returns the ID of each message.
     ///
     /// # Errors
-    /// [`ErrorCode::NotSupported`] before feature level 4. See also [`Error`].
+    /// See [`Error`].
     pub async fn enqueue(mut self) -> Result<Vec<Enqueued>> {
         // Only a message with a record gets a result.
         records_of(&mut self.request);
@@ -132,14 +130,8 @@ impl Push {
                 record.headers.extend_from_slice(&headers);
             }
         }
-        let expected = request.records.len();
-        let wire::PushResponse { results, .. } =
-            handle.write_traced(request, Write::QueuePush, add_trace).await?;
-        if results.len() < expected {
-            let message = "the messages were stored without their IDs and headers: upgrade the group";
-            return Err(Error::ambiguous(ErrorCode::NotSupported, message));
-        }
-        Ok(results)
+        let response: wire::PushResponse = handle.write_traced(request, Write::QueuePush, add_trace).await?;
+        Ok(response.results)
     }
 }
 

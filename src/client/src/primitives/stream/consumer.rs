@@ -146,7 +146,11 @@ impl Consumer {
         Worker::new(Source::Stream(self.clone()))
     }
 
-    pub(crate) async fn info(&self) -> Result<super::ConsumerInfo> {
+    /// Returns the options and the progress of the consumer.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotFound`] if the consumer does not exist. See also [`Error`].
+    pub async fn info(&self) -> Result<super::ConsumerInfo> {
         let all = Stream { handle: self.handle.clone() }.consumers();
         all.try_filter(|info| std::future::ready(info.name == self.name))
             .try_next()
@@ -217,7 +221,7 @@ impl Consumer {
     }
 
     /// Streams the messages that were delivered too often or [terminated](Delivery::terminate), if the stream still has them.
-    /// A consumer remembers up to 10,000, from feature level 2 on. The stream ends after an error.
+    /// A consumer remembers up to 10,000. The stream ends after an error.
     pub fn failed(&self) -> BoxStream<'static, Result<FailedMessage>> {
         let this = self.clone();
         pages::pages(0, move |sequence| {
@@ -243,8 +247,7 @@ impl Consumer {
     /// among the failed ones.
     ///
     /// # Errors
-    /// [`ErrorCode::ResourceExhausted`] if the consumer has its maximum of pending messages. [`ErrorCode::NotSupported`] at
-    /// feature level 1. See also [`Error`].
+    /// [`ErrorCode::ResourceExhausted`] if the consumer has its maximum of pending messages. See also [`Error`].
     pub async fn redrive(&self, sequence: u64) -> Result<bool> {
         self.end_failure(sequence, false).await
     }
@@ -292,9 +295,9 @@ pub struct FailedMessage {
     pub message: Message,
     /// How often the message was delivered.
     pub deliveries: u32,
-    /// When and why it failed. `None` if that was before feature level 3.
+    /// When and why it failed. `None` if the failure was stored without them.
     pub failure: Option<DeliveryFailure>,
-    /// The error of its last failed delivery, from feature level 4 on.
+    /// The error of its last failed delivery.
     pub last_error: Option<String>,
 }
 
@@ -426,15 +429,15 @@ impl Delivery {
     }
 
     /// Lets the message be delivered again, before new ones: at once, or after a delay. Returns `false` if it was already
-    /// delivered again.
+    /// delivered again. The first 1,024 bytes of `error` are stored as the reason, which can be empty.
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn reject(&self, delay: Option<Duration>) -> Result<bool> {
-        self.reject_with(delay, "").await
+    pub async fn reject(&self, delay: Option<Duration>, error: &str) -> Result<bool> {
+        self.settle(Settlement::new(Verdict::Failed).delay(delay).error(error)).await
     }
 
-    /// Returns a message on which no work has begun. This delivery does not count toward a maximum, from feature level 3 on. Returns
+    /// Returns a message on which no work has begun. This delivery does not count toward a maximum. Returns
     /// `false` if the message was already delivered again.
     ///
     /// # Errors
@@ -443,29 +446,13 @@ impl Delivery {
         self.settle(Settlement::new(Verdict::Unstarted)).await
     }
 
-    /// As [`Delivery::reject`], with the reason. Its first 1,024 bytes are stored, from feature level 4 on.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn reject_with(&self, delay: Option<Duration>, error: &str) -> Result<bool> {
-        self.settle(Settlement::new(Verdict::Failed).delay(delay).error(error)).await
-    }
-
-    /// Lets the message be delivered again after a delay. This delivery does not count toward a maximum, from feature level 3 on.
+    /// Lets the message be delivered again after a delay. This delivery does not count toward a maximum.
     /// Returns `false` if the message was already delivered again.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn postpone(&self, delay: Duration) -> Result<bool> {
         self.settle(Settlement::new(Verdict::Excused).delay(Some(delay))).await
-    }
-
-    /// As [`Delivery::terminate`], with the reason. Its first 1,024 bytes are stored, from feature level 4 on.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn terminate_with(&self, error: &str) -> Result<bool> {
-        self.settle(Settlement::new(Verdict::Dead).error(error)).await
     }
 
     async fn settle(&self, settlement: Settlement) -> Result<bool> {
@@ -503,11 +490,12 @@ impl Delivery {
     }
 
     /// Gives up: the message cannot be processed, and is not delivered again. An
-    /// [event](super::Change::Failed) reports this. Returns `false` if it was already delivered again.
+    /// [event](super::Change::Failed) reports this. `error` is the reason, as in [`Delivery::reject`]. Returns `false` if the
+    /// message was already delivered again.
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn terminate(&self) -> Result<bool> {
-        self.terminate_with("").await
+    pub async fn terminate(&self, error: &str) -> Result<bool> {
+        self.settle(Settlement::new(Verdict::Dead).error(error)).await
     }
 }

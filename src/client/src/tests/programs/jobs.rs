@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
+use synod_client::queue::JobState;
 use synod_client::{Client, Group, Queue, Result};
 use synod_harness::{check, eventually, soon};
 
@@ -24,7 +25,7 @@ async fn work(photos: &Queue, resized: &synod_client::Set, wait: Duration) -> Re
                 photo.acknowledge().await?;
             }
             Err(_) => {
-                photo.reject(None).await?;
+                photo.reject(None, "the name is not UTF-8").await?;
             }
         }
     }
@@ -65,8 +66,8 @@ async fn photo_that_cannot_be_resized_is_set_aside() {
     let set = group.set("resized");
     soon("the other photo", work(&photos, &set, MOMENT)).await.unwrap();
     assert_eq!(resized(&group).await, ["1.jpg"]);
-    let dead: Vec<_> = photos.dead_letters().try_collect().await.unwrap();
-    assert_eq!((dead.len(), &*dead[0].value, dead[0].deliveries), (1, &b"\xff.jpg"[..], 2));
+    let dead: Vec<_> = photos.jobs(JobState::Dead).try_collect().await.unwrap();
+    assert_eq!((dead.len(), &*dead[0].value, dead[0].record.deliveries), (1, &b"\xff.jpg"[..], 2));
     // After the workers were repaired, the photo gets another chance.
-    assert_eq!((photos.redrive().await.unwrap(), photos.counts().await.unwrap().ready), (1, 1));
+    assert_eq!((photos.redrive().await.unwrap(), photos.status().await.unwrap().ready), (1, 1));
 }

@@ -28,7 +28,7 @@ async fn bill(group: &Group) -> Result<()> {
     let mut orders = billing(group).await?.messages();
     while let Some(order) = orders.try_next().await? {
         if order.message.payload.is_empty() {
-            order.terminate().await?;
+            order.terminate("invalid order").await?;
             continue;
         }
         // An order can arrive twice. Then its invoice is written twice, under the same key.
