@@ -227,8 +227,6 @@ func (l *Leadership) enter(ctx context.Context, candidate string) (Term, error) 
 	o, sent := l.election.plain(ctx), leaseNow()
 	response := send[electionpb.EnterResponse](o, call{
 		method: "Enter", request: &electionpb.EnterRequest{Primitive: o.ref, Candidate: candidate}, writes: true, sessions: l.sessions,
-		// Older nodes execute an Enter that arrives after CloseSession.
-		undo: &undo{giveBack: func() { l.leaveLater() }},
 	})
 	if o.err != nil {
 		return Term{}, o.err

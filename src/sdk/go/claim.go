@@ -33,6 +33,13 @@ type inbox interface {
 	withdraw(o *operation, requestID string, unseenAfter *uint64) uint64
 }
 
+// rejection describes how deliveries end without a success. At most one flag is set.
+type rejection struct {
+	unstarted, excused, dead bool
+	delay                    *uint64
+	text                     string
+}
+
 // claim is the right to settle one delivery.
 type claim struct {
 	inbox inbox
@@ -103,6 +110,12 @@ func (c *claim) reject(ctx context.Context, options []Option) error {
 	return c.settle(ctx, options, optDelay, func(o *operation, receipts []receipt) int {
 		return c.inbox.reject(o, receipts, rejection{delay: o.delay})
 	})
+}
+
+func (c *claim) rejecting(r rejection) settlement {
+	return func(ctx context.Context) error {
+		return c.settle(ctx, nil, 0, func(o *operation, receipts []receipt) int { return c.inbox.reject(o, receipts, r) })
+	}
 }
 
 // extend restarts the timeout. The request is retried for a time, also after the context is done.
@@ -198,7 +211,7 @@ func giveBack(keepers []*keeper) (done []<-chan struct{}) {
 			if len(receipts) == 0 {
 				return nil
 			}
-			rejection{unstarted: true}.send(o, from, receipts)
+			from.reject(o, receipts, rejection{unstarted: true})
 			return o.failure()
 		}))
 	}

@@ -26,7 +26,6 @@ type Client struct {
 	router             *router
 	sessions           *sessions
 	disconnect         context.CancelFunc
-	traceHeaders       extra
 	// lazy is set by [New].
 	lazy *lazyConnection
 
@@ -114,7 +113,7 @@ func (c *Client) findGroup(ctx context.Context, s *settings) *Error {
 	response := &grouppb.DescribeResponse{}
 	e := c.invoke(ctx, &call{method: groupService + "Describe", request: request, response: response, alone: true})
 	if e != nil && e.Code == ErrNotSupported {
-		e.Message += "; use the client port of a node of a current version, or WithController for a controller"
+		e.Message += "; use the client port of a node, or WithController for a controller"
 	}
 	c.group = response.Group
 	return e

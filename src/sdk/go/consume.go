@@ -79,9 +79,6 @@ func (s source) withdrawal(id *string, seen *uint64) func(context.Context) error
 		o := s.inbox.base().plain(ctx)
 		for s.inbox.withdraw(o, *id, seen) > 0 {
 		}
-		if seen != nil && o.fallBack() {
-			s.inbox.withdraw(o, *id, nil)
-		}
 		return o.failure()
 	}
 }
@@ -117,25 +114,17 @@ func (s source) consume(o *operation) (*subscription, error) {
 // open starts to receive up to a number of messages. A patient intake also waits for its first response without a limit.
 func (s source) open(o *operation, credit int, patient bool) *intake {
 	in := &intake{subscription: subscribe(o), started: make(chan error, 1)}
-	var requestID, worker string
+	var requestID string
 	var seen uint64
-	var name extra
 	responseCount := uint64(min(credit, responseCountMax))
 	// The lock of the feed protects the credit. A new stream gets the credit that the last one has not used.
 	f := o.feed("Consume", func() proto.Message {
-		requestID, worker, seen = rand.Text(), "", 0
-		if name.wanted() {
-			worker = s.worker
-		}
-		start := s.start(requestID, worker, responseCount)
+		requestID, seen = rand.Text(), 0
+		start := s.start(requestID, s.worker, responseCount)
 		start.Credit = uint64(credit)
 		return start
 	})
 	f.undo = &undo{reclaim: s.withdrawal(&requestID, &seen)}
-	f.fallBack = func() bool {
-		name.omit()
-		return worker != ""
-	}
 	f.endless, f.started, f.farewell = true, patient, &grouppb.ConsumeRequest{Stop: true}
 	in.stale, in.credit = f.stale, func() {
 		f.mu.Lock()

@@ -136,6 +136,9 @@ func contextError(ctx context.Context) *Error {
 	return errorf(ErrCancelled, "%w", ctx.Err())
 }
 
+// versionAdvice ends each ErrNotSupported. The client has no other form of a request for an old node.
+const versionAdvice = " (this client needs Synod 0.1.3 or later on all nodes, at feature level 5 or higher)"
+
 func wireError(wire *typespb.Error) *Error {
 	code, message := Code(wire.Code), wire.Message
 	switch code {
@@ -143,12 +146,8 @@ func wireError(wire *typespb.Error) *Error {
 		code = ErrNotFound
 	case errNotLeader, errWrongPartition:
 		code = ErrUnavailable
-	case ErrInvalid:
-		// This is how an older node rejects an unknown method in a batch.
-		if strings.HasPrefix(message, `invalid method "/synod.`) {
-			method := strings.Split(message, `"`)[1]
-			code, message = ErrNotSupported, fmt.Sprintf("the node does not know %q: update Synod on all replicas", method)
-		}
+	case ErrNotSupported:
+		message += versionAdvice
 	}
 	return &Error{
 		Code: code, Message: message, MayHaveHappened: wire.MayHaveHappened,
@@ -165,7 +164,7 @@ func statusError(err error, trailer metadata.MD, address string) *Error {
 	s := status.Convert(err)
 	switch s.Code() {
 	case codes.Unimplemented:
-		return errorf(ErrNotSupported, "%q does not serve the request: %s", address, cmp.Or(s.Message(), "unknown method"))
+		return errorf(ErrNotSupported, "%q does not serve the request: %s%s", address, cmp.Or(s.Message(), "unknown method"), versionAdvice)
 	case codes.Unauthenticated:
 		return errorf(ErrUnauthenticated, "%s", s.Message())
 	case codes.PermissionDenied:

@@ -237,7 +237,7 @@ func TestConnectNamesWrongSettings(t *testing.T) {
 		{synod.WithAddresses(), synod.ErrInvalid, "empty"},
 		{synod.WithAddresses("no address"), synod.ErrInvalid, "no address"},
 		{synod.WithAddresses(group.Controller), synod.ErrNotSupported, "WithController"},
-		{synod.WithAddresses(group.Controller), synod.ErrNotSupported, "request: unknown method;"},
+		{synod.WithAddresses(group.Controller), synod.ErrNotSupported, "request: unknown method (this client needs Synod 0.1.3"},
 		{synod.WithController("no address"), synod.ErrInvalid, "no address"},
 		{synod.WithController("https://" + group.Controller), synod.ErrInvalid, "SYNOD_CONTROLLER_CA"},
 		{synod.WithCA([]byte("rubbish")), synod.ErrInvalid, "PEM"},

@@ -28,8 +28,6 @@ type feed struct {
 	undo *undo
 	// withdrawn is closed after the latest withdrawal, if there is one.
 	withdrawn <-chan struct{}
-	// fallBack is optional. After ErrNotSupported, it reports whether the next request is simpler.
-	fallBack func() bool
 
 	trace   traceParent
 	used    route
@@ -99,9 +97,6 @@ func (f *feed) receive(response proto.Message) error {
 		}
 		if done {
 			return io.EOF
-		}
-		if sent && e.Code == ErrNotSupported && f.withdrawn == nil && f.fallBack != nil && f.fallBack() {
-			continue
 		}
 		if failures++; resumes && failures == warnAfter && retry.ended() == nil {
 			f.client.log().Warn("synod: subscription is stale, will retry", "primitive", f.primitive, "error", e.Message)
@@ -177,7 +172,7 @@ func (f *feed) streamContext() context.Context {
 	return ctx
 }
 
-// leave sends the farewell. Older nodes ignore it, so the stream has a limited time to end.
+// leave sends the farewell. The node might not respond, so the stream has a limited time to end.
 func (f *feed) leave(cancel context.CancelFunc) {
 	time.AfterFunc(patience, cancel)
 	f.mu.Lock()

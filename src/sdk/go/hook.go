@@ -99,3 +99,16 @@ func (t traceParent) header() []string {
 }
 
 func (c *Client) log() *slog.Logger { return c.router.settings.log() }
+
+// retryWithoutTrace clears the error if the header of the trace can have caused it. A trace must not fail a write, whichever
+// limit it exceeds. An overload is no such limit, and a second request would only add to it.
+func (o *operation) retryWithoutTrace() bool {
+	if o.err == nil || o.err.MayHaveHappened {
+		return false
+	}
+	exceedsLimit := o.err.Code == ErrInvalid || o.err.Code == ErrResourceExhausted && o.err.final
+	if exceedsLimit {
+		o.err = nil
+	}
+	return exceedsLimit
+}

@@ -62,7 +62,7 @@ func knownTime(ms uint64) time.Time {
 	return time.UnixMilli(int64(ms))
 }
 
-// JobRecord is the identity and the history of a message. Unknown fields are zero, as most are below feature level 4.
+// JobRecord is the identity and the history of a message. Unknown fields are zero, as most are in a message stored before feature level 4.
 type JobRecord struct {
 	ID      string
 	Headers map[string]string
@@ -103,7 +103,7 @@ func traceOf[H wireHeader](headers []H) string {
 	return ""
 }
 
-// ID returns the ID of the message, which is the same in each delivery. It is empty below feature level 4.
+// ID returns the ID of the message, which is the same in each delivery. A message stored before feature level 4 can have none.
 func (m *Message[V]) ID() string { return m.wire.GetRecord().GetId() }
 
 // Record returns the headers and the history of the message.

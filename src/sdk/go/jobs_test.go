@@ -88,7 +88,6 @@ func TestLostResponseUsesUpNoDelivery(t *testing.T) {
 	expect.OK(seen.Ack(ctx))
 }
 
-// It passes at feature level 3, too.
 func TestAnswersAndTracesNeedNoRecords(t *testing.T) {
 	defer expect.Run(t)
 	ctx, client := start(t, synod.WithHook(func(context.Context, synod.Operation) (string, func(error)) {
@@ -129,13 +128,10 @@ func TestRetryDelayHasJitterWithinItsMaximum(t *testing.T) {
 	}
 }
 
-func TestUnknownMethodOfOlderNodeIsNotSupported(t *testing.T) {
-	for message, want := range map[string]synod.Code{
-		`invalid method "/synod.queue.v1.Queue/Get": use a unary one of a type`: synod.ErrNotSupported,
-		`invalid name "/synod.queue"`:                                           synod.ErrInvalid,
-	} {
-		if got := synod.NodeError(synod.ErrInvalid, message).Code; got != want {
-			t.Errorf("%s: got %v, want %v", message, got, want)
-		}
-	}
+func TestUnsupportedRequestNamesTheVersionToInstall(t *testing.T) {
+	defer expect.Run(t)
+	err := synod.NodeError(synod.ErrNotSupported, "unknown field")
+	expect.Is(err, synod.ErrNotSupported)
+	expect.Equal(err.Message, "unknown field (this client needs Synod 0.1.3 or later on all nodes, at feature level 5 or higher)")
+	expect.Equal(synod.NodeError(synod.ErrInvalid, "invalid name").Message, "invalid name")
 }

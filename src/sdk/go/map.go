@@ -81,7 +81,7 @@ func (m *Map[V]) Update(ctx context.Context, key string, value V, options ...Opt
 	return result(o, write[mappb.UpdateResponse](o, o.keepingTTL("Update"), m.updateRequest(o, key, value)).Version)
 }
 
-// keepingTTL returns the method for a write. It is another one with [KeepTTL], because older nodes would ignore a field.
+// keepingTTL returns the method for a write. The protocol has separate methods for [KeepTTL].
 func (o *operation) keepingTTL(method string) string {
 	if !o.has(optKeepTTL) {
 		return method
@@ -89,8 +89,7 @@ func (o *operation) keepingTTL(method string) string {
 	return map[string]string{"Put": "PutKeepTtl", "Update": "UpdateKeepTtl"}[method]
 }
 
-// Expire removes an entry after a time, or returns [ErrNotFound]. Its value and version stay, and there is no event. It
-// requires feature level 5.
+// Expire removes an entry after a time, or returns [ErrNotFound]. Its value and version stay, and there is no event.
 func (m *Map[V]) Expire(ctx context.Context, key string, ttl time.Duration, options ...Option) error {
 	o := m.beginWrite(ctx, options, 0)
 	return m.expire(o, key, new(o.millis("the TTL", ttl)))

@@ -128,8 +128,7 @@ func TTL(d time.Duration) Option {
 	return timeOption("TTL", optTTL, d, func(a *arguments) { a.ttl = new(millis(d)) })
 }
 
-// KeepTTL leaves the TTL of an existing entry of a map as it is. With Put, [TTL] then applies only to a new entry. It
-// requires feature level 5.
+// KeepTTL leaves the TTL of an existing entry of a map as it is. With Put, [TTL] then applies only to a new entry.
 func KeepTTL() Option { return plainOption("KeepTTL", optKeepTTL, nil) }
 
 // MaxBytes limits the size of all keys and values of a [LocalCopy], with 100 bytes more for each entry. Defaults to 64 MiB.
@@ -348,7 +347,7 @@ func WorkerName(name string) Option {
 }
 
 // JobID sets the ID of one message of a queue: 1 to 255 bytes. The message is a duplicate, and is not stored, while another
-// one with this ID is in the queue or within its [DeduplicateFor]. It requires feature level 4.
+// one with this ID is in the queue or within its [DeduplicateFor].
 func JobID(id string) Option {
 	option := plainOption("JobID", optJobID, func(a *arguments) { a.jobID = id })
 	if id == "" {
@@ -357,8 +356,7 @@ func JobID(id string) Option {
 	return option
 }
 
-// JobHeader sets a header of messages of a queue. Repeat it for up to 64 headers with 8 KiB in total. It requires feature
-// level 4.
+// JobHeader sets a header of messages of a queue. Repeat it for up to 64 headers with 8 KiB in total.
 func JobHeader(name, value string) Option {
 	return plainOption("JobHeader", optJobHeader, func(a *arguments) {
 		if a.headers == nil {

@@ -202,10 +202,8 @@ func (q *Queue[V]) acknowledge(o *operation, receipts []receipt) int {
 
 func (q *Queue[V]) reject(o *operation, receipts []receipt, r rejection) int {
 	request := &queuepb.RejectRequest{
-		Primitive: o.ref, Receipts: convert(receipts, receiptNumber), Unstarted: r.unstarted, Excused: r.excused, Dead: r.dead, Error: r.text,
-	}
-	if !r.dead {
-		request.DelayMs = r.delay
+		Primitive: o.ref, Receipts: convert(receipts, receiptNumber),
+		DelayMs: r.delay, Unstarted: r.unstarted, Excused: r.excused, Dead: r.dead, Error: r.text,
 	}
 	return int(write[queuepb.RejectResponse](o, "Reject", request).Rejected)
 }

@@ -37,7 +37,7 @@ func (q *Queue[V]) Controls(ctx context.Context) (QueueControls, error) {
 }
 
 // Pause stops all deliveries until [Queue.Resume], also after Configure. The queue still accepts pushes, and running jobs continue.
-// It reports whether the queue was paused before, and requires feature level 5.
+// It reports whether the queue was paused before.
 func (q *Queue[V]) Pause(ctx context.Context, options ...Option) (bool, error) {
 	return setPaused(q.beginWrite(ctx, options, 0), true)
 }
@@ -52,7 +52,7 @@ func setPaused(o *operation, paused bool) (bool, error) {
 	return result(o, write[queuepb.SetPausedResponse](o, "SetPaused", request).WasPaused)
 }
 
-// DeliveryCounts has how the deliveries of a queue or consumer have ended, from feature level 5 on. Expired and Dead count messages.
+// DeliveryCounts has how the deliveries of a queue or consumer have ended. Expired and Dead count messages.
 type DeliveryCounts struct{ Succeeded, Failed, TimedOut, Expired, Dead uint64 }
 
 func deliveryCounts(c *primitivepb.DeliveryCounts) DeliveryCounts {

@@ -26,9 +26,9 @@ type JobInfo[V any] struct {
 	DeadLetterID uint64
 }
 
-func (q *Queue[V]) jobInfo(o *operation, m *queuepb.Message, state JobState) JobInfo[V] {
+func (q *Queue[V]) jobInfo(o *operation, m *queuepb.Message) JobInfo[V] {
 	return JobInfo[V]{
-		decode(o, q.codec, m.Value), int(m.Priority), jobRecord(m), state,
+		decode(o, q.codec, m.Value), int(m.Priority), jobRecord(m), nameOf(jobStates, m.State),
 		duration(m.GetAgeMs()), duration(m.GetDueInMs()), duration(m.GetTtlLeftMs()), m.Worker, m.DeadLetterId,
 	}
 }
@@ -40,7 +40,7 @@ func (q *Queue[V]) Job(ctx context.Context, id string) (JobInfo[V], bool, error)
 	if m == nil {
 		return JobInfo[V]{}, false, o.failure()
 	}
-	return q.jobInfo(o, m, nameOf(jobStates, m.State)), true, o.failure()
+	return q.jobInfo(o, m), true, o.failure()
 }
 
 // Jobs lists the messages in a state. Options: [Limit].
@@ -49,23 +49,20 @@ func (q *Queue[V]) Jobs(ctx context.Context, state JobState, options ...Option) 
 	if !slices.Contains(jobStates[1:], state) {
 		o.invalid("unknown state %q: use one of %q", state, jobStates[1:])
 	}
-	return listing(o, messagesIn(state), func(o *operation, m *queuepb.Message) JobInfo[V] { return q.jobInfo(o, m, state) })
+	return listing(o, messagesIn(state), q.jobInfo)
 }
 
 func messagesIn(state JobState) func(*operation) iter.Seq2[*queuepb.Message, error] {
 	return paged(nil, func(o *operation, after []byte) ([]*queuepb.Message, []byte, bool) {
-		request := &queuepb.ListRequest{Primitive: o.ref, Dead: state == JobDead, After: after, Limit: o.pageLimit()}
-		// Older nodes can list these two states.
-		if state != JobReady && state != JobDead {
-			request.State = primitivepb.MessageState(slices.Index(jobStates, state))
-		}
+		wireState := primitivepb.MessageState(slices.Index(jobStates, state))
+		request := &queuepb.ListRequest{Primitive: o.ref, State: wireState, After: after, Limit: o.pageLimit()}
 		response := read[queuepb.ListResponse](o, "List", request)
 		return response.Messages, response.Next, len(response.Next) > 0
 	})
 }
 
 // Cancel removes the message with an ID, and returns the state that it had, or "" if there is none. A worker cancels its
-// function at the next extension. It requires feature level 4.
+// function at the next extension.
 func (q *Queue[V]) Cancel(ctx context.Context, id string, options ...Option) (JobState, error) {
 	o := q.beginWrite(ctx, options, 0)
 	response := write[queuepb.CancelResponse](o, "Cancel", &queuepb.CancelRequest{Primitive: o.ref, Id: id})
@@ -73,7 +70,6 @@ func (q *Queue[V]) Cancel(ctx context.Context, id string, options ...Option) (Jo
 }
 
 // Retry makes a delayed, retrying or dead message ready. It returns the state that the message had, or "" if there is none.
-// It requires feature level 4.
 func (q *Queue[V]) Retry(ctx context.Context, id string, options ...Option) (JobState, error) {
 	o := q.beginWrite(ctx, options, 0)
 	response := write[queuepb.RetryResponse](o, "Retry", &queuepb.RetryRequest{Primitive: o.ref, Id: id})

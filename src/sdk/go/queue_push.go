@@ -35,7 +35,7 @@ type Enqueued struct {
 	Duplicate bool
 }
 
-// Enqueue is like Push, and returns the ID of the message. It requires feature level 4.
+// Enqueue is like Push, and returns the ID of the message.
 func (q *Queue[V]) Enqueue(ctx context.Context, value V, options ...Option) (Enqueued, error) {
 	o := q.beginVersioned(ctx, options, optPush)
 	pushed := first(o.push([][]byte{encode(o, q.codec, value)}, true).Results)
@@ -64,12 +64,12 @@ func (o *operation) push(values [][]byte, needsRecords bool) *queuepb.PushRespon
 			method: "Push", request: request, writes: true, sessions: o.client.sessions, trace: trace, observed: true,
 		})
 		if o.err == nil && needsRecords && len(response.Results) != len(values) {
-			o.err = errorf(ErrNotSupported, "the node has ignored the IDs and headers of the messages: upgrade the group")
+			o.err = errorf(ErrNotSupported, "the node has ignored the IDs and headers of the messages%s", versionAdvice)
 			o.err.MayHaveHappened = true
 		}
 		return response
 	}
-	if _, present := o.headers[traceHeader]; trace != "" && !present && (needsRecords || o.client.traceHeaders.wanted()) {
+	if _, present := o.headers[traceHeader]; trace != "" && !present {
 		if response := attempt(&queuepb.MessageHeader{Name: traceHeader, Value: string(trace)}); !o.retryWithoutTrace() {
 			return response
 		}

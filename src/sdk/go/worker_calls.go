@@ -27,7 +27,7 @@ type calls struct {
 
 // begin registers a call, or returns the channel of an earlier call for the same job.
 func (c *calls) begin(job jobKey) (earlier <-chan struct{}) {
-	// Before feature level 4, the job of a queue has no ID.
+	// A job that a queue has stored before feature level 4 can have no ID.
 	if job.id != "" {
 		if ended, found := c.byJob.LoadOrStore(job, make(chan struct{})); found {
 			return ended.(chan struct{})

@@ -184,15 +184,15 @@ func (j *activeJob) afterCancellation(cause error) settlement {
 }
 
 func (j *activeJob) fail(result *answer, details ...any) settlement {
-	delay := j.settings.spreadDelayAfter(j.keeper.counted())
-	next := []any{"delay", delay}
-	if result.never {
-		next = []any{"dead", true}
-	}
-	j.warn("synod: job failed", append(next, details...)...)
 	// Sprint survives an Error method that panics.
 	text := cut(fmt.Sprint(result.error), errorBytesMax)
-	return j.keeper.rejecting(rejection{delay: new(millis(delay)), dead: result.never, text: text})
+	if result.never {
+		j.warn("synod: job failed", append([]any{"dead", true}, details...)...)
+		return j.keeper.rejecting(rejection{dead: true, text: text})
+	}
+	delay := j.settings.spreadDelayAfter(j.keeper.counted())
+	j.warn("synod: job failed", append([]any{"delay", delay}, details...)...)
+	return j.keeper.rejecting(rejection{delay: new(millis(delay)), text: text})
 }
 
 // report sends the result of the job.

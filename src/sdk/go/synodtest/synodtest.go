@@ -87,10 +87,9 @@ func (g *Group) start(ctx context.Context, manifest string) error {
 	}
 	defer log.Close()
 	program := cmp.Or(os.Getenv("SYNOD"), "synod")
-	command := exec.Command(program, "dev", "--ports", "auto", "--data-dir", filepath.Join(g.directory, "data"), file)
+	command := exec.Command(program, "dev", "--ports", "auto", "--until-stdin-closes", "--data-dir", filepath.Join(g.directory, "data"), file)
 	command.Stderr, command.SysProcAttr = log, endWithParent()
 	// The command keeps the pipe open, and the system closes it however this process ends.
-	command.Env = append(os.Environ(), "SYNOD_DEV_UNTIL_STDIN_CLOSES=true")
 	if _, err := command.StdinPipe(); err != nil {
 		return err
 	}

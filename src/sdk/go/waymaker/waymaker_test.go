@@ -137,7 +137,7 @@ func TestWatchLoopsFollowChanges(t *testing.T) {
 	defer expect.Run(t)
 	ctx, client := start(t)
 	for i, config := range []waymaker.KVConfig{{Name: "a"}, {Name: "b"}, {Name: "c", Cache: true}, {Name: "d", Cache: true}} {
-		// The loop of waymaker's README leaves at a zero event. Programs for earlier versions of this package continue.
+		// The loop of waymaker's README leaves at a zero event. Other loops skip it.
 		leavesAtZero := i%2 == 0
 		bucket := expect.Must(client.CreateKV(ctx, config))
 		expect.Must(bucket.Put(ctx, "existing", nil))

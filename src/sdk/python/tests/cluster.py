@@ -90,15 +90,15 @@ class Node:
                 request = getattr(admin_pb2, f"{method}Request")(group=GROUP, **fields).SerializeToString()
                 return channel.unary_unary(f"/synod.admin.v1.Admin/{method}")(request, PATIENCE, wait_for_ready=True)
 
-            def has_level_2() -> bool:
+            def has_level_5() -> bool:
                 with contextlib.suppress(grpc.RpcError):
-                    return call("RaiseFeatureLevel", level=2) is not None
+                    return call("RaiseFeatureLevel", level=5) is not None
                 return False
 
             member = admin_pb2.PrepareResponse.FromString(call("Prepare")).member_id
             members = [{"id": member, "node": "node-0", "peer_address": peer, "client_address": self.address}]
             call("Bootstrap", members=members, partitions=1, slots=32_768, bootstrapped_ms=1)
-            eventually(has_level_2)
+            eventually(has_level_5)
 
 
 class Controller:

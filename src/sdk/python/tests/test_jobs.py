@@ -1,11 +1,8 @@
-"""The records of messages, the answers of a function, and what remains of them in an older group."""
+"""The records of messages, and the answers of a function."""
 
-import contextlib
+import json
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-import cluster
-import pytest
 from expect import PATIENCE, eventually, fails
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
@@ -14,7 +11,6 @@ from test_programs import output
 
 import synod
 from synod import Client, Stop
-from synod._wire import rpc
 from synod.testing import Group
 
 TRACER = TracerProvider(shutdown_on_exit=False).get_tracer("synod")
@@ -119,37 +115,17 @@ def test_trace_passes_through_a_stream(synod_group: Group, synod_client: Client)
     assert [span.get_span_context().trace_id for span in spans] == [request.get_span_context().trace_id]
 
 
-def test_older_group_gets_what_it_supports(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    with (
-        contextlib.ExitStack() as scope,
-        contextlib.closing(controller := cluster.Controller(cluster.Node(tmp_path, scope))),
-        synod.connect(
-            controller=f"https://{controller.address}",
-            controller_ca=controller.ca.pem.decode(),
-            token=controller.token,
-            namespace="shop",
-            timeout=PATIENCE,
-            tracer=TRACER,
-        ) as client,
-    ):
-        jobs, orders = client.queue("jobs"), client.stream("orders")
+def test_group_at_level_5_records_answers_and_rejects_a_newer_feature() -> None:
+    spec = {"replicas": 1, "partitions": 1, "featureLevel": 5}
+    held = {"apiVersion": "synod.dev/v1alpha1", "kind": "PartitionGroup", "metadata": {"name": "held"}, "spec": spec}
+    with Group(manifests=json.dumps(held)) as group, group.connect(tracer=TRACER) as client:
+        jobs = client.queue("jobs")
         jobs.push(*ANSWERS)
-        with fails("NOT_SUPPORTED"):
-            jobs.push("a", id="a")
-        assert [(job.state, job.record.headers) for job in jobs.jobs("ready")] == [("ready", {})] * 3
         answer_each(jobs, retry_delay=200)
-        assert jobs.summary() == synod.QueueSummary(ready=0, delayed=3, running=0, retrying=0, dead=0, waiting=0)
-        orders.publish_all(*(synod.NewMessage(subject, "") for subject in ANSWERS))
-        answer_each(billing := orders.create_consumer("billing"), retry_delay=200)
-        assert [(failed.message.subject, failed.last_error) for failed in billing.failed()] == [("never", None)]
-    assert ("`Never` requires feature level 4" in caplog.text, "cannot " in caplog.text) == (True, False)
-
-
-def test_method_that_the_node_does_not_know_is_not_supported(synod_client: Client) -> None:
-    request = rpc.Queue.Get(id="a")
-    request.path += "Later"
-    with fails("NOT_SUPPORTED", "GetLater"):
-        synod_client.queue("jobs")._read(request)
+        states = ("delayed", "dead", "retrying")
+        assert [job.value for state in states for job in jobs.jobs(state)] == [b"later", b"never", b"error"]
+        with fails("NOT_SUPPORTED", "needs Synod 0.1.3 or later"):
+            client.stream("orders").configure(synod.StreamOptions(max_messages=1, discard_old=True))
 
 
 def test_example(synod_group: Group) -> None:

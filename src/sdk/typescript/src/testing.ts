@@ -65,10 +65,8 @@ export async function startGroup(options: GroupOptions = {}): Promise<TestGroup>
   const directory = await mkdtemp(join(tmpdir(), "synod-"));
   const manifest = join(directory, "group.yaml");
   await writeFile(manifest, manifests.join("\n---\n"));
-  const child = spawn(program, ["dev", "--ports", "auto", "--data-dir", join(directory, "data"), manifest], {
-    // Older programs ignore the variable, but would reject the flag.
-    env: { ...process.env, SYNOD_DEV_UNTIL_STDIN_CLOSES: "true" },
-  });
+  const dataDir = join(directory, "data");
+  const child = spawn(program, ["dev", "--ports", "auto", "--until-stdin-closes", "--data-dir", dataDir, manifest]);
   const ended = new Promise((resolve) => child.on("close", resolve));
   const interrupt = (): boolean => child.kill("SIGINT");
   process.on("exit", interrupt);

@@ -116,10 +116,10 @@ scenario("the messages of a lost response use up no delivery", async (client, co
   equal(pluck(await consumer.fetch(1, { waitMs: PATIENCE_MS }), "deliveries"), [1]);
 });
 
-test("a method that an older node does not know is not supported", () => {
-  const codeOf = (message: string): string => fromWire({ code: ErrorCode.INVALID, message } as WireError).code;
-  equal(codeOf('invalid method "/synod.queue.v1.Queue/Get": use a unary one of a type'), "NOT_SUPPORTED");
-  equal(codeOf('invalid name "/synod.queue"'), "INVALID");
+test("an unsupported request names the version to install", () => {
+  const messageOf = (code: ErrorCode): string => fromWire({ code, message: "no" } as WireError).message;
+  equal(messageOf(ErrorCode.NOT_SUPPORTED), "no (this client needs Synod 0.1.3 or later on all nodes, at feature level 5 or higher)");
+  equal(messageOf(ErrorCode.INVALID), "no");
 });
 
 scenario("a pause outlasts options, and deliveries are counted", async (client) => {

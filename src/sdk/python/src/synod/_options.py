@@ -37,8 +37,7 @@ class QueueOptions:
     """Options of a queue. A message becomes a dead letter when `max_deliveries` deliveries have failed.
 
     All workers together get at most `max_rate` deliveries in each `rate_period`, by default a second. A dead letter is
-    removed after `dead_max_age`. These three require feature level 5. None keeps their stored values,
-    and 0 removes them.
+    removed after `dead_max_age`. For these three, None keeps the stored value, and 0 removes it.
     """
 
     max_len: int | None = None

@@ -55,7 +55,7 @@ export interface ConsumerInfo {
   pending: number;
   /** The number of requests that wait. */
   waiting: number;
-  /** How its deliveries have ended. Missing before the first one has, and before feature level 5. */
+  /** How its deliveries have ended. Missing before the first one has. */
   outcomes?: DeliveryCounts;
 }
 

@@ -49,7 +49,7 @@ export type MapOperation<T> = { key: string } & (
 
 /** The option for a write that changes only the value. */
 export interface KeepTtlOption {
-  /** An existing entry keeps its TTL. With `put`, `ttlMs` then applies only to a new entry. Needs feature level 5. */
+  /** An existing entry keeps its TTL. With `put`, `ttlMs` then applies only to a new entry. */
   keepTtl?: boolean;
 }
 

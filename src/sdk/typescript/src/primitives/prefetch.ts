@@ -21,7 +21,7 @@ export interface PrefetchOptions extends CallOptions {
   prefetch?: number;
 }
 
-/** Older nodes ignore `stop`. */
+/** How long the end of a call waits for a node that does not respond to `stop`. */
 const STOP_MS = 2000;
 
 /** Reads the stream while the program is busy, so that it can extend each message from its arrival. */

@@ -4,6 +4,7 @@ import { type Codec, Values } from "../codecs.js";
 import { SynodError } from "../errors.js";
 import { type Event, type Message, type PushResponse, Queue as Service } from "../gen/synod/queue/v1/queue_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
+import { VERSION_ADVICE } from "../protocol/failure.js";
 import {
   bounded,
   count,
@@ -53,13 +54,13 @@ export interface QueueOptions extends CollectionOptions {
   /** A message becomes a dead letter when this many deliveries have failed. */
   maxDeliveries?: number;
   /**
-   * Maximum number of deliveries in each `ratePeriodMs`, to all workers together. Requires feature level 5. Like the
+   * Maximum number of deliveries in each `ratePeriodMs`, to all workers together. Like the
    * next two options, it keeps its stored value if it is absent, and 0 removes it.
    */
   maxRate?: number;
   /** Up to 24 hours. Default: 1,000. */
   ratePeriodMs?: number;
-  /** Time after which a dead letter is removed. Requires feature level 5. */
+  /** Time after which a dead letter is removed. */
   deadMaxAgeMs?: number;
 }
 
@@ -69,7 +70,7 @@ export interface QueueActivity {
   paused: boolean;
   /** The number of ready jobs that have timed out together with others, and are now delivered separately. */
   suspects: number;
-  /** From feature level 5 on. */
+  /** How its deliveries have ended. */
   outcomes: DeliveryCounts;
 }
 
@@ -146,7 +147,7 @@ export interface ReceivedMessage<T> extends QueueMessage<T> {
 
 /** A received message with its record. */
 export interface RecordedMessage<T> extends ReceivedMessage<T> {
-  /** The same in each delivery. Empty before feature level 4. */
+  /** The same in each delivery. A message stored before feature level 4 can have none. */
   readonly id: string;
   /** The value of each header. */
   readonly headers: ReadonlyMap<string, string>;
@@ -224,12 +225,10 @@ export class Queue<T> extends Configurable<QueueOptions> {
 
   /** Yields the jobs in a state, without delivering them. */
   jobs(state: JobState, options: CallOptions = {}): AsyncGenerator<JobInfo<T>, void> {
-    // Older nodes can list these two states.
-    const known = state === "ready" || state === "dead" ? state : undefined;
     return pages<JobInfo<T>, Uint8Array>(new Uint8Array(), async (after) => {
-      const request = known ? { dead: known === "dead", after } : { state: fromState(state), after };
+      const request = { state: fromState(state), after };
       const { messages, next } = await this.read(rpc.list, request, options);
-      return [messages.map((each) => toJob(each, this.#values, known)), next.length > 0 ? next : undefined];
+      return [messages.map((each) => toJob(each, this.#values)), next.length > 0 ? next : undefined];
     });
   }
 
@@ -439,7 +438,7 @@ export class Queue<T> extends Configurable<QueueOptions> {
     const request = { values, front, priority, delayMs, ttlMs, records, duplicateWindowMs };
     const response = await this.send(rpc.push, request, options, limits, (parent) => traced(values, record, parent));
     if (response.results.length >= records.length) return response;
-    const problem = `queue "${this.name}" has stored the messages without ID and headers: upgrade Synod`;
+    const problem = `queue "${this.name}" has stored the messages without ID and headers${VERSION_ADVICE}`;
     throw new SynodError("NOT_SUPPORTED", problem, { mayHaveHappened: true });
   }
 

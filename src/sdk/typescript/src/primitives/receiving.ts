@@ -33,7 +33,7 @@ export interface Received<M> {
   message: M;
   /** Its ID or sequence number. */
   id: string | bigint;
-  /** The same in each delivery of a job, and different for a later job with its ID. A queue needs feature level 4. */
+  /** The same in each delivery of a job, and different for a later job with its ID. Unknown for a job without an ID. */
   job: string | undefined;
   /** The receipt that the calls of the message use. In a stream, each extension replaces it. */
   receipt: string;
@@ -100,7 +100,6 @@ export async function receive<M>(
   bounded("count", count, 1);
   const waitUntil = now() + bounded("waitMs", waitMs ?? 0, 0);
   const { cleanups } = worker ?? core;
-  const extra = worker && (() => ({ worker: worker.name }));
   const withdrawUnseen = (requestId: string): void =>
     withdrawLater(core, cleanups, inbox, { requestId, unseenAfter: 0n }, worker ? SETTLE_MS : 0);
   return core.guard(outer, async ({ signal, timeoutMs = core.settings.timeoutMs }) => {
@@ -115,7 +114,7 @@ export async function receive<M>(
       throwIfAborted(signal);
       pending = randomUUID();
       worker?.sent(pending);
-      return { requestId: pending, maxWaitMs: Math.max(0, Math.ceil(waitUntil - now())) };
+      return { requestId: pending, worker: worker?.name, maxWaitMs: Math.max(0, Math.ceil(waitUntil - now())) };
     };
     const recover = async (): Promise<void> => {
       if (pending)
@@ -124,7 +123,7 @@ export async function receive<M>(
     };
     const wait = async (): Promise<Received<M>[]> => {
       for (;;) {
-        const messages = await inbox.receive(count, limits, { write: true, waitUntil, attempt, recover, extra });
+        const messages = await inbox.receive(count, limits, { write: true, waitUntil, attempt, recover });
         pending = undefined;
         if (messages.length > 0 || waitUntil - now() < EARLY_MS) return messages;
         await pause(jittered(EARLY_MS / 2), signal);
@@ -162,16 +161,6 @@ function isUnknown(error: unknown): boolean {
   return isSynodError(error) && error.mayHaveHappened;
 }
 
-/** Sends the first form of an idempotent request that the node and the feature level support. */
-export async function firstSupported<F, R>([form, ...older]: F[], send: (form: F) => Promise<R>): Promise<R> {
-  try {
-    return await send(form as F);
-  } catch (error) {
-    if (older.length === 0 || !isSynodError(error, "NOT_SUPPORTED")) throw error;
-    return firstSupported(older, send);
-  }
-}
-
 /** Fails with `NOT_FOUND` instead of creating the primitive. */
 function withdrawOnce(core: Core, address: Address, fields: Withdrawal, limits: Limits): Promise<{ returned: bigint }> {
   const request = { primitive: { ...address.primitive, existing: true }, ...fields };
@@ -188,10 +177,9 @@ export async function withdrawFailed(
   limits: Limits,
   until: number,
 ): Promise<void> {
-  const forms = [request, { requestId: request.requestId }];
   for (;;) {
     try {
-      const { returned } = await firstSupported(forms, (form) => withdrawOnce(core, address, form, limits));
+      const { returned } = await withdrawOnce(core, address, request, limits);
       if (returned === 0n) return;
     } catch (error) {
       if (isSynodError(error, "NOT_FOUND")) return;
@@ -217,9 +205,9 @@ export function returning({ what }: { what: string }): string {
   return `return a message of ${what}`;
 }
 
-/** Returns a message that the program has not seen. Below feature level 3, its delivery counts. */
+/** Returns a message that the program has not seen. Its delivery does not count. */
 export function giveBack(received: Received<unknown>, limits: Limits): Promise<boolean> {
-  return firstSupported<Rejection, boolean>([{ unstarted: true }, {}], (how) => received.reject(how, limits));
+  return received.reject({ unstarted: true }, limits);
 }
 
 /** Starts to return messages that the client has not kept. */

@@ -34,11 +34,11 @@ export interface DeliveryFailure {
 
 /** The identity and the history of a message of a queue. */
 export interface JobRecord {
-  /** The ID that the producer has chosen, or one that starts with `@`. It can be empty before feature level 4. */
+  /** The ID that the producer has chosen, or one that starts with `@`. A message stored before feature level 4 can have none. */
   id: string;
   /** The value of each header. */
   headers: ReadonlyMap<string, string>;
-  /** When it was pushed. Unknown before feature level 4. */
+  /** When it was pushed. Unknown for a message stored before feature level 4. */
   pushed?: Date;
   /** How often it was delivered. */
   deliveries: number;
@@ -116,18 +116,17 @@ export function toRecord({ record, deliveries, failure }: Message): JobRecord {
   };
 }
 
-/** Older nodes do not report the state, so it can be `known` from the request. */
-export function toProgress(stored: Pick<Message, keyof JobProgress>, known?: JobState): JobProgress {
+export function toProgress(stored: Pick<Message, keyof JobProgress>): JobProgress {
   return {
-    state: present(known ?? toState(stored.state)),
+    state: present(toState(stored.state)),
     ageMs: toMs(stored.ageMs),
     dueInMs: toMs(stored.dueInMs),
     worker: stored.worker || undefined,
   };
 }
 
-export function toJob<T>(stored: Message, values: Values<T>, known?: JobState): JobInfo<T> {
-  const progress = toProgress(stored, known);
+export function toJob<T>(stored: Message, values: Values<T>): JobInfo<T> {
+  const progress = toProgress(stored);
   return values.event(({ decode }) => ({
     value: decode(stored.value),
     priority: stored.priority,

@@ -18,7 +18,6 @@ import { about, Kept, lostMessage } from "./kept.js";
 import type { Context, WriteOptions } from "./primitive.js";
 import {
   COUNT_MAX,
-  firstSupported,
   giveBackAll,
   type Inbox,
   receive,
@@ -157,11 +156,6 @@ function isDecodable(message: Message): boolean {
   }
 }
 
-/** The forms of a rejection that does not count, from the newest feature level to the oldest. */
-function excused(delayMs?: number): Rejection[] {
-  return [{ excused: true, delayMs }, { unstarted: true, delayMs }, { delayMs }];
-}
-
 class Worker<M extends Message> {
   readonly #waiting: Kept<M>[] = [];
   readonly #changed = new Wakeup();
@@ -298,29 +292,24 @@ class Worker<M extends Message> {
     return !ended.signal.aborted;
   }
 
-  #blocked(kept: Kept<M>): Rejection[] {
+  #blocked(kept: Kept<M>): Rejection {
     const { timeLimitMs } = this.settings;
     if (timeLimitMs !== undefined) return this.#failed(kept, `${exceeded(timeLimitMs)}: ${EARLIER_CALL}`);
     this.core.log.warn(`${this.#name(kept)} is postponed: ${EARLIER_CALL}${about(kept.received)}`);
-    return excused(EARLIER_CALL_MS.delay);
+    return { excused: true, delayMs: EARLIER_CALL_MS.delay };
   }
 
-  #report(kept: Kept<M>, ack: Message["ack"], rejections: Rejection[] | undefined): void {
+  #report(kept: Kept<M>, ack: Message["ack"], rejection: Rejection | undefined): void {
     const { core, inbox } = this;
     const { received } = kept;
     kept.settle(this.#cleanups, `report the result of a message of ${inbox.what}`, async (limits) => {
-      const reject = (how: Rejection): Promise<boolean> => {
-        if (rejections?.[0]?.dead && !how.dead)
-          core.log.warn(`${this.#name(kept)} is retried: Never requires feature level 4${about(received)}`);
-        return received.reject(how, limits);
-      };
-      const wasHeld = await kept.withReceipt(() => (rejections ? firstSupported(rejections, reject) : ack(limits)));
+      const wasHeld = await kept.withReceipt(() => (rejection ? received.reject(rejection, limits) : ack(limits)));
       if (!wasHeld && !kept.lost.signal.aborted) core.log.warn(lostMessage(inbox, received).message);
     });
   }
 
-  /** Calls the function. Returns the forms of the rejection, unless it has succeeded. */
-  async #call(kept: Kept<M>): Promise<Rejection[] | undefined> {
+  /** Calls the function. Returns the rejection, unless it has succeeded. */
+  async #call(kept: Kept<M>): Promise<Rejection | undefined> {
     const { core, inbox, settings } = this;
     const { ack, reject } = kept.message;
     const scope = new Scope(kept.lost.signal, this.#aborting.signal);
@@ -344,12 +333,12 @@ class Worker<M extends Message> {
     });
     scope.unlink();
     if (outcome.abandoned) this.#abandon(kept, ended);
-    const rejections = this.#judge(kept, scope, outcome);
-    trace.end(rejections?.[0]?.error !== undefined);
-    return rejections;
+    const rejection = this.#judge(kept, scope, outcome);
+    trace.end(rejection?.error !== undefined);
+    return rejection;
   }
 
-  #judge(kept: Kept<M>, { timeout }: Scope, { isCanceled, thrown }: Outcome): Rejection[] | undefined {
+  #judge(kept: Kept<M>, { timeout }: Scope, { isCanceled, thrown }: Outcome): Rejection | undefined {
     if (kept.isAcknowledged) {
       if (thrown && !isCanceled)
         this.core.log.warn(
@@ -361,19 +350,19 @@ class Worker<M extends Message> {
     if (isCanceled) {
       if (!kept.lost.signal.aborted)
         this.core.log.warn(`${this.#name(kept)} is interrupted: the worker has stopped${about(kept.received)}`);
-      return excused();
+      return { excused: true };
     }
     if (!thrown) return undefined;
     const answer = chainOf(thrown.error).find((each) => each instanceof Later || each instanceof Never);
-    if (answer instanceof Later) return excused(answer.delayMs);
+    if (answer instanceof Later) return { excused: true, delayMs: answer.delayMs };
     return this.#failed(kept, thrown.error, answer !== undefined);
   }
 
-  #failed(kept: Kept<M>, cause: unknown, dead = false): Rejection[] {
+  #failed(kept: Kept<M>, cause: unknown, dead = false): Rejection {
     const [error, delayMs] = [summaryOf(cause), this.#retryDelayMs(kept) || undefined];
     const note = about(kept.received, dead ? "no retry" : `retry delay ${delayMs ?? 0} ms`);
     this.core.log.warn(`${this.#name(kept)} has failed: ${reportOf(cause, note)}`);
-    return dead ? [{ dead, error }, { dead }, { delayMs }] : [{ delayMs, error }, { delayMs }];
+    return dead ? { dead, error } : { delayMs, error };
   }
 
   #retryDelayMs({ received, backoffMs }: Kept<M>): number {

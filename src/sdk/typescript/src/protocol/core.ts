@@ -42,7 +42,7 @@ export interface Plan {
   stallMs?: number;
   /** Called just before each attempt is sent. Returns more fields of its request. */
   attempt?: () => object;
-  /** Returns fields that the call omits if they might exceed a limit. After `NOT_SUPPORTED`, all calls omit theirs for a while. */
+  /** Returns fields that the call omits if they might exceed a limit. */
   extra?: (traceparent: string | undefined) => object | undefined;
   /** Awaited between a failed attempt and the next one. */
   recover?: () => Promise<void>;
@@ -85,7 +85,6 @@ const HEALTHY_MS = 1000;
 /** An attempt that ends this long after the deadline has met a blocked event loop. */
 const BLOCKED_MS = 250;
 const CLOSE_SESSION_MS = 1000;
-const NO_EXTRAS_MS = 60_000;
 
 export class Core {
   readonly sessions = new Sessions();
@@ -99,7 +98,6 @@ export class Core {
   #settings: Settings | undefined;
   #knownNodes: Nodes | undefined;
   #choice: Promise<void> | undefined;
-  #noExtrasUntil = -Infinity;
 
   constructor(source: Settings | Deferred, { logger, tracer }: Observers = {}) {
     this.log = safeLogger(logger);
@@ -287,13 +285,12 @@ export class Core {
     plan: Plan,
     trace?: Trace,
   ): Promise<MessageShape<O>> {
-    let extra = plan.extra && now() >= this.#noExtrasUntil ? plan.extra(trace?.parent) : undefined;
+    let extra = plan.extra?.(trace?.parent);
     const encoded = (): Buffer => encode(method.input, extra ? { ...request, ...extra } : request);
     let fixed = plan.attempt ? undefined : encoded();
     const dropExtra = ({ code, facts }: Failure): boolean => {
       const mightBeTooLarge = code === "INVALID" || (code === "RESOURCE_EXHAUSTED" && facts.final);
-      if (!extra || !(mightBeTooLarge || code === "NOT_SUPPORTED")) return false;
-      if (!mightBeTooLarge) this.#noExtrasUntil = now() + NO_EXTRAS_MS;
+      if (!extra || !mightBeTooLarge) return false;
       extra = undefined;
       fixed &&= encoded();
       return true;

@@ -53,12 +53,13 @@ const RENAMED: Partial<Record<string, ErrorCode>> = {
   UNSPECIFIED: "INTERNAL",
 };
 
+/** Ends each `NOT_SUPPORTED`. The client has no other form of a request for an old node. */
+export const VERSION_ADVICE = " (this client needs Synod 0.1.3 or later on all nodes, at feature level 5 or higher)";
+
 export function fromWire(error: wire.Error): Failure {
   const name = wire.ErrorCode[error.code] ?? "INTERNAL";
-  // This is how an older node rejects an unknown method in a batch.
-  const method = name === "INVALID" ? /^invalid method ("\/synod\.[\w./]+")/.exec(error.message)?.[1] : undefined;
-  if (method) return new Failure("NOT_SUPPORTED", `the node does not know ${method}: update Synod on all replicas`);
-  return new Failure(RENAMED[name] ?? (name as ErrorCode), error.message, {
+  const message = name === "NOT_SUPPORTED" ? error.message + VERSION_ADVICE : error.message;
+  return new Failure(RENAMED[name] ?? (name as ErrorCode), message, {
     ambiguous: error.mayHaveHappened,
     final: error.isFinal,
     unknownPrimitive: name === "UNKNOWN_PRIMITIVE",
@@ -79,8 +80,8 @@ export function fromStatus({ code, details, metadata }: StatusObject, peer: stri
   const [encoded] = metadata.get("synod-error-bin");
   if (encoded instanceof Buffer) return fromWire(fromBinary(wire.ErrorSchema, encoded));
   if (code === status.UNIMPLEMENTED) {
-    const next = "check the address (nodes use port 5678, the controller 5679), or upgrade Synod";
-    return new Failure("NOT_SUPPORTED", `${peer} does not serve this call: ${next}${details && ` (${details})`}`);
+    const next = `check the address (nodes use port 5678, the controller 5679)${VERSION_ADVICE}`;
+    return new Failure("NOT_SUPPORTED", `${peer} does not serve this call${details && ` (${details})`}: ${next}`);
   }
   const rejection = REJECTIONS[code];
   if (rejection) return new Failure(rejection, `${peer} rejected the call: ${details}`);

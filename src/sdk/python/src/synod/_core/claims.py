@@ -140,30 +140,14 @@ class Origin:
 
 
 async def _withdraw(request: Request[Any], send: Callable[[Request[Any]], Awaitable[Any]]) -> None:
-    message = request.message
-    while message.request_id:
+    while request.message.request_id:
         try:
             if not (await send(request)).returned:
                 return
         except SynodError as error:
             if error.code is Code.NOT_FOUND:
                 return
-            if error.code is not Code.NOT_SUPPORTED or not message.HasField("unseen_after"):
-                raise
-            message = request.message = type(message)(primitive=message.primitive, request_id=message.request_id)
-
-
-def _simplify(settlement: Any) -> bool:
-    """Replaces the newest field of a settlement for an older group. Returns whether there was one."""
-    if getattr(settlement, "error", "") and not getattr(settlement, "dead", False):
-        settlement.error = ""
-    elif getattr(settlement, "excused", False):
-        settlement.excused, settlement.unstarted = False, True
-    elif getattr(settlement, "unstarted", False):
-        settlement.unstarted = False
-    else:
-        return False
-    return True
+            raise
 
 
 class Claim:
@@ -201,7 +185,10 @@ class Claim:
 
     @property
     def job(self) -> tuple[str | int, int] | None:
-        """Is the same in each delivery of a job, and differs for a later job with its ID. Needs level 4 in a queue."""
+        """Is the same in each delivery of a job, and differs for a later job with its ID.
+
+        A job that a queue has stored before feature level 4 can have no ID.
+        """
         if not self.origin.is_queue:
             return self.message.message.sequence, self.message.message.time_ms
         record = self.message.record
@@ -313,7 +300,7 @@ class Claim:
         return origin.clean_up(f"return a message to {origin.name}", self.insist(origin.rejection(unstarted=True)))
 
     async def insist[R: Message](self, request: Request[R]) -> R:
-        """Settles the message as well as the group can, also after an outage that has ended the session."""
+        """Settles the message, also after an outage that has ended the session."""
         deadline = now() + _SETTLE_SECONDS
         async with self._turn:
             while self.receipt and not self.lost:
@@ -324,7 +311,7 @@ class Claim:
                         break
                     if (error.retryable or error.code is Code.SESSION_NOT_FOUND) and now() < deadline:
                         await asyncio.sleep(_RETRY_SECONDS)
-                    elif error.code is not Code.NOT_SUPPORTED or not _simplify(request.message):
+                    else:
                         raise
         return request.response()
 

@@ -2,7 +2,6 @@
 
 import base64
 import contextlib
-import re
 import urllib.parse
 
 from google.protobuf.message import DecodeError
@@ -20,6 +19,9 @@ _DEADLINE_EXCEEDED = b"4"
 # What gRPC makes of a response that has only a status of HTTP.
 _HTTP_STATUSES = {b"401": b"16", b"403": b"7", b"404": b"12"}
 
+VERSION_ADVICE = " (this client needs Synod 0.1.3 or later on all nodes, at feature level 5 or higher)"
+"""Ends each NOT_SUPPORTED of a server. The client has no other form of a request for an old node."""
+
 
 class Failure(SynodError):
     """The error of one attempt, with the details that decide about the next one."""
@@ -34,10 +36,7 @@ class Failure(SynodError):
         name = _NAMES.get(error.code, "")
         no_primitive = name == "UNKNOWN_PRIMITIVE"
         code = Code.NOT_FOUND if no_primitive else Code.__members__.get(name, Code.INTERNAL)
-        message = error.message
-        # This is how an older node rejects a method in a batch that it does not know.
-        if code is Code.INVALID and (method := re.match(r'invalid method ("/synod\.[\w./]+")', message)):
-            code, message = Code.NOT_SUPPORTED, f"the node does not know {method[1]}: update Synod on all replicas"
+        message = error.message + (VERSION_ADVICE if code is Code.NOT_SUPPORTED else "")
         failure = cls(code, message, error.may_have_happened)
         failure.final, failure.no_primitive = error.is_final, no_primitive
         failure.min_session_time_ms = error.min_session_time_ms
@@ -55,7 +54,7 @@ class Failure(SynodError):
         text = headers.get(b"grpc-message") or b"status " + (status or http)
         cause = urllib.parse.unquote(text.decode(errors="replace"))
         if (code := _REJECTIONS.get(status or b"")) is not None:
-            hint = ": check the port and the version of the server" if code is Code.NOT_SUPPORTED else ""
+            hint = f": check the port{VERSION_ADVICE}" if code is Code.NOT_SUPPORTED else ""
             return cls(code, f"{server} rejected the call ({cause}){hint}")
         if status == _DEADLINE_EXCEEDED:
             return cls.silence(server)

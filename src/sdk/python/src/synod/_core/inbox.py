@@ -7,14 +7,13 @@ from collections import deque
 
 from synod._core.claims import Claim, Origin
 from synod._core.node import Node
-from synod._core.records import OMIT_SECONDS
-from synod._core.runtime import left, log, now
+from synod._core.runtime import left, log
 from synod._core.streams import Position, responses
 from synod._errors import Code, SynodError
 from synod._stop import Stop
 from synod._wire import group_pb2, rpc, stream_pb2
 
-# Older nodes ignore `stop`.
+# How long the end of a call waits for a node that does not respond to `stop`.
 _STOP_SECONDS = 1
 
 
@@ -35,7 +34,7 @@ class Inbox:
         self.request = rpc.Group.Consume(**{"queue" if origin.is_queue else "stream": origin.request.message})
         self.request.timeout = math.inf if worker else origin.request.timeout
         self._source = self.request.message.queue if origin.is_queue else self.request.message.stream
-        self._unnamed_until = -math.inf
+        self._source.worker = worker
         self.ended = Stop()
         self.error: SynodError | None = None
         self._credit = prefetch
@@ -70,7 +69,6 @@ class Inbox:
         """Gives the next attempt its ID and the remaining credit."""
         await self._origin.next_attempt(node, limit)
         self._source.request_id = self._origin.request.message.request_id
-        self._source.worker = self._worker if now() >= self._unnamed_until else ""
         self.request.message.credit = self._credit
 
     async def _receive(self) -> None:
@@ -78,30 +76,23 @@ class Inbox:
         try:
             if not origin.is_queue:
                 self._check(await origin.consumer(self.link.timeout(self.request)))
-            while not await self._read():
-                self._unnamed_until = now() + OMIT_SECONDS
+            await self._read()
             origin.request.message.request_id = ""
         except SynodError as error:
             if self._closing is None:
                 self.error = error
                 self.close()
 
-    async def _read(self) -> bool:
-        """Reads until the end of the call. Returns false if the group does not support the name of the worker."""
-        try:
-            async with contextlib.aclosing(responses(self.link, self.request, self.position, writes=True)) as pushed:
-                async for response in pushed:
-                    self._started.set()
-                    for claim in self._origin.claims(response):
-                        self._credit -= 1
-                        claim.keep(self._changed)
-                        self._waiting.append(claim)
-                    self._hand_out()
-        except SynodError as error:
-            if error.code is not Code.NOT_SUPPORTED or not self._source.worker:
-                raise
-            return False
-        return True
+    async def _read(self) -> None:
+        """Reads until the end of the call."""
+        async with contextlib.aclosing(responses(self.link, self.request, self.position, writes=True)) as pushed:
+            async for response in pushed:
+                self._started.set()
+                for claim in self._origin.claims(response):
+                    self._credit -= 1
+                    claim.keep(self._changed)
+                    self._waiting.append(claim)
+                self._hand_out()
 
     def _check(self, consumer: stream_pb2.Consumer | None) -> None:
         if self._worker and consumer is None:

@@ -161,7 +161,6 @@ class Link:
         resources: The functions that end open locks and streams.
         closed: The program can start no more operations.
         close_seconds: The time that `close` gives the cleanup.
-        untraced_until: Pushes have no trace context before this time, because a node has rejected it.
     """
 
     def __init__(
@@ -173,7 +172,6 @@ class Link:
         self.resources: set[Callable[[], object]] = set()
         self.directory = directory(settings, self.background)
         self.close_seconds = min(settings.timeout, _CLOSE_SECONDS)
-        self.untraced_until = -math.inf
         self.health = Health()
         self.admission = asyncio.Semaphore(_CALLS_MAX)
         self.resumptions = asyncio.Semaphore(_RESUMPTIONS_MAX)

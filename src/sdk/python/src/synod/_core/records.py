@@ -8,21 +8,18 @@ from typing import Any, get_args
 from google.protobuf.message import Message
 
 from synod._core.convert import load
+from synod._core.failure import VERSION_ADVICE
 from synod._core.link import Link
-from synod._core.runtime import now
 from synod._core.schema import Request
 from synod._errors import Code, SynodError
 from synod._records import DeliveryFailure, JobInfo, JobRecord, JobState
 from synod._wire import queue_pb2, stream_pb2
 
-OMIT_SECONDS = 60
-"""For how long a client omits an optional field after a node has rejected it."""
-
 _STATES: dict[int, JobState] = dict(enumerate(get_args(JobState), 1))
 
 
 def new_records(count: int, id: str | None, headers: Mapping[str, str] | None) -> list[dict[str, Any]]:
-    """Returns the records for a push. It has none without need, because older nodes reject them."""
+    """Returns the records for a push. Messages without an ID and headers need none."""
     if id is not None and not isinstance(id, str):
         raise SynodError(Code.INVALID, f"invalid id of type {type(id).__name__}: use a string")
     if id is not None and (not id or count != 1):
@@ -42,7 +39,7 @@ async def push(link: Link, request: Request[queue_pb2.PushResponse]) -> queue_pb
         link, request, lambda push: push.records or [push.records.add() for _ in push.values]
     )
     if len(response.results) < len(request.message.records):
-        raise SynodError(Code.NOT_SUPPORTED, "the node has ignored the ID and the headers: upgrade the group", True)
+        raise SynodError(Code.NOT_SUPPORTED, f"the node has ignored the ID and the headers{VERSION_ADVICE}", True)
     return response
 
 
@@ -53,7 +50,7 @@ async def publish(link: Link, request: Request[stream_pb2.PublishResponse]) -> s
 
 async def _write_traced[R: Message](link: Link, request: Request[R], parts: Callable[[Any], Iterable[Any]]) -> R:
     """Adds the context of the span to the headers of the parts of a request, unless the write would fail then."""
-    if request.traceparent and now() >= link.untraced_until:
+    if request.traceparent:
         message = copy.deepcopy(request.message)
         for part in parts(message):
             if all(header.name != "traceparent" for header in part.headers):
@@ -62,18 +59,16 @@ async def _write_traced[R: Message](link: Link, request: Request[R], parts: Call
             return await link.writer.write(dataclasses.replace(request, message=message))
         except SynodError as error:
             too_large = error.code is Code.RESOURCE_EXHAUSTED and getattr(error, "final", False)
-            if error.may_have_happened or not (too_large or error.code in (Code.NOT_SUPPORTED, Code.INVALID)):
+            if error.may_have_happened or not (too_large or error.code is Code.INVALID):
                 raise
-            if error.code is Code.NOT_SUPPORTED:
-                link.untraced_until = now() + OMIT_SECONDS
     return await link.writer.write(request)
 
 
-def selection(state: JobState) -> dict[str, Any]:
-    """Returns the fields of a `List` for a state. Older nodes list ready and dead messages, too."""
+def wire_state(state: JobState) -> str:
+    """Returns the name of a state in the protocol."""
     if state not in _STATES.values():
         raise SynodError(Code.INVALID, f"invalid state {state!r}: use one of {', '.join(_STATES.values())}")
-    return {"dead": state == "dead"} if state in ("ready", "dead") else {"state": f"MESSAGE_STATE_{state.upper()}"}
+    return f"MESSAGE_STATE_{state.upper()}"
 
 
 def state(number: int) -> JobState | None:
@@ -101,8 +96,8 @@ def stream_record(delivery: stream_pb2.Delivery) -> JobRecord:
     return load(JobRecord, delivery, id=str(message.sequence), headers=headers, pushed=message.time_ms / 1000)
 
 
-def info(message: queue_pb2.Message, listed: JobState = "ready") -> JobInfo[Any]:
+def info(message: queue_pb2.Message) -> JobInfo[Any]:
     """Returns a message of a listing or lookup."""
-    found = state(message.state) or listed
+    found = state(message.state)
     letter = message.dead_letter_id if found == "dead" else None
     return load(JobInfo, message, record=record(message), state=found, dead_letter_id=letter)

@@ -12,7 +12,6 @@ from synod._core.runtime import left, log, now
 from synod._core.schema import Request
 from synod._core.scope import Cause, Limits, Scope
 from synod._core.verdicts import Verdicts
-from synod._errors import Code, SynodError
 
 ABANDONED_MAX = 100
 # How long a delivery without a time limit waits for an earlier call for its job.
@@ -135,13 +134,7 @@ class Supervisor:
         return self._origin.clean_up(f"settle a message of {self._origin.name}", self._send(claim, request))
 
     async def _send(self, claim: Claim, request: Request[Any]) -> None:
-        try:
-            response = await claim.insist(request)
-        except SynodError as error:
-            if error.code is not Code.NOT_SUPPORTED or not getattr(request.message, "dead", False):
-                raise
-            log.warning("%s is retried, because `Never` requires feature level 4 (%s)", claim, claim.label)
-            response = await claim.insist(self._origin.rejection(delay_ms=self._verdicts.delay_ms(claim)))
+        response = await claim.insist(request)
         if not getattr(response, "acknowledged", True):
             self._origin.warn_late()
 

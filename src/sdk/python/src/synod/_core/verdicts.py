@@ -34,10 +34,6 @@ class Verdicts:
         delay = min(self.delay * 2.0 ** min(counted - 1, 64), self.max_delay)
         return delay / jitter if delay * _JITTER > self.max_delay else delay * jitter
 
-    def delay_ms(self, claim: Claim) -> int:
-        """Returns the retry delay of a message."""
-        return millis("delay", self.retry_delay(claim.counted, claim.backoff))
-
     def finished(self, claim: Claim, scope: Scope) -> Request[Any]:
         """Returns the settlement for a function that has ended by itself."""
         origin, error = claim.origin, scope.error
@@ -80,5 +76,5 @@ class Verdicts:
         return request
 
     def _failure(self, claim: Claim, error: str) -> tuple[Request[Any], str]:
-        delay_ms = self.delay_ms(claim)
+        delay_ms = millis("delay", self.retry_delay(claim.counted, claim.backoff))
         return claim.origin.rejection(delay_ms=delay_ms, error=error), f"retry delay {delay_ms / 1000:g}s"

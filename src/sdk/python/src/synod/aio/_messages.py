@@ -47,7 +47,7 @@ class Receipt:
 
     @functools.cached_property
     def id(self) -> str:
-        """The same for each delivery. In a queue, empty below feature level 4. In a stream, the sequence number."""
+        """The same in each delivery. In a stream, the sequence number. Can be empty if stored before level 4."""
         return self.record.id
 
     @functools.cached_property

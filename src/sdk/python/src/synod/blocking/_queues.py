@@ -104,7 +104,7 @@ class Queue[V = bytes](Configurable[QueueOptions]):
         headers: Mapping[str, str] | None = None,
         duplicate_window: Duration | None = None,
     ) -> Enqueued:
-        """Adds one message, and returns its ID. IDs and headers require feature level 4.
+        """Adds one message, and returns its ID.
 
         Args:
             value: The content.
@@ -265,9 +265,9 @@ class Queue[V = bytes](Configurable[QueueOptions]):
 
     def jobs(self, state: JobState) -> Iterator[JobInfo[V]]:
         """Lists the messages in a state, without delivering them."""
-        for page in self._pages(rpc.Queue.List(**records.selection(state)), _next_page):
+        for page in self._pages(rpc.Queue.List(state=records.wire_state(state)), _next_page):
             for message in page.messages:
-                yield self._values.record(records.info(message, state))
+                yield self._values.record(records.info(message))
 
     def cancel(self, id: str) -> JobState | None:
         """Removes the message with an ID, and returns the state that it had. Its worker notices at an extension."""

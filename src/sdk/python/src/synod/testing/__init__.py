@@ -65,12 +65,11 @@ class Group:
         variables = {name: value for name, value in os.environ.items() if not name.startswith("SYNOD_")}
         with log.open("wb") as output:
             self._process = subprocess.Popen(
-                [executable, "dev", "--ports", "auto", "--data-dir", self.directory, manifest],
+                [executable, "dev", "--ports", "auto", "--until-stdin-closes", "--data-dir", self.directory, manifest],
                 stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=output,
-                # Older programs ignore the variable, but would reject the flag.
-                env={**variables, "SYNOD_DEV_UNTIL_STDIN_CLOSES": "true"},
+                env=variables,
             )
         try:
             self._name, nodes, controller = self._banner(log, deadline)
