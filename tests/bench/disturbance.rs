@@ -104,7 +104,7 @@ async fn stuck_watcher(endpoint: &str) -> anyhow::Result<()> {
     let frames = futures::stream::iter([ClientFrame { hello: Some(hello), requests, ..Default::default() }]);
     let frames = frames.chain(futures::stream::pending());
     let mut client = SessionClient::connect(format!("http://{endpoint}")).await?;
-    let mut inbound = client.stream(frames).await?.into_inner();
+    let mut inbound = client.stream(synod_proto::session_stream(frames)).await?.into_inner();
     let first = inbound.message().await?.context("the stream ended immediately")?;
     ensure!(!first.replies.is_empty(), "no reply to the watches: {first:?}");
     // Keep the stream open, without reading, as long as the runtime exists.

@@ -91,7 +91,7 @@ impl Record {
         let result = on.put(key, value.clone()).await;
         let input = map_input(on, key, EntryAction::Put { value, ttl: None, expected: 0 });
         let written = self.add(client, input, invoked_at, result, |written: Result<Written, _>| {
-            one(written.map(|Written { version, previous }| EntryAnswer::Written {
+            one(written.map(|Written { version, previous, .. }| EntryAnswer::Written {
                 version: version.get(),
                 previous: previous.map(shown),
             }))

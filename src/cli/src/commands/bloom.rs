@@ -94,7 +94,7 @@ impl Verbs for Verb {
             }
             Self::Contains { item } => return Contained::print(bloom.contains(item).await?, printing),
             Self::Info => {
-                let FilterInfo { items, capacity, bytes } = bloom.info().await?;
+                let FilterInfo { items, capacity, bytes, .. } = bloom.info().await?;
                 let info = Info { items, capacity, bytes };
                 printer.table(&info, std::slice::from_ref(&info))?;
             }

@@ -96,7 +96,7 @@ pub(super) async fn print(
         _ => false,
     };
     let shown = if is_cache {
-        let Stats { entries, bytes, hits, misses, evictions, expirations } = stats.await?;
+        let Stats { entries, bytes, hits, misses, evictions, expirations, .. } = stats.await?;
         Shown { entries, bytes, hits, misses, evictions, expirations, has_limits: true }
     } else {
         Shown { entries: len.await?, ..Shown::default() }

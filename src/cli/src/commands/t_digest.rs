@@ -128,7 +128,7 @@ impl Verbs for Verb {
                 printer.result(&Value { value }, &value.to_string())?;
             }
             Self::Info => {
-                let DigestInfo { count, min, max } = digest.info().await?;
+                let DigestInfo { count, min, max, .. } = digest.info().await?;
                 let info = Info { count, min, max };
                 printer.table(&info, std::slice::from_ref(&info))?;
             }
