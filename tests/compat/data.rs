@@ -1,5 +1,5 @@
-//! `synod dev` opens the data directories that releases wrote, and continues from them: first at their feature level, then at the
-//! latest one.
+//! `synod dev` opens the data directories that releases wrote, and continues from them: first at the oldest feature level that is
+//! served, then at the latest one.
 //!
 //! An archive in `data/` has `group.yaml`, the directory `.synod`, and `expected.txt` with reads and the output of the release.
 //! One whose name ends with `-backup` has the backup file `sample.synod` instead of the first two.
@@ -113,6 +113,13 @@ fn restores(name: &str, dir: &Path) {
                 expires(dir, "map get users carol2 --group copy")
             );
         }
+        eventually("the copy has the latest feature level", async || {
+            let status = json(dir, "synod member status --group copy -o json").await;
+            let replicas = status.as_array().unwrap();
+            let is_raised = |replica: &Value| replica["feature_level"] == FeatureLevel::LATEST.get();
+            !replicas.is_empty() && replicas.iter().all(is_raised)
+        })
+        .await;
         repeats_reads(dir).await;
         assert_eq!(stdout(dir, "synod counter increment hits --group copy").await, "43\n");
         dev.stop().await;
@@ -138,7 +145,9 @@ fn opens(name: &str, dir: &Path) {
     if level >= FeatureLevel(3) {
         journal_completes_the_logs(unpack(name).path());
     }
-    let (file, held) = (dir.join("group.yaml"), format!("spec: {{featureLevel: {}, ", level.get()));
+    let file = dir.join("group.yaml");
+    // The leaders must raise the level by themselves, although the spec holds it.
+    let held = format!("spec: {{featureLevel: {}, ", level.get());
     let manifest = std::fs::read_to_string(&file).unwrap();
     with_standard_ports(async || {
         std::fs::write(&file, manifest.replace("spec: {", &held)).unwrap();
@@ -156,7 +165,8 @@ fn opens(name: &str, dir: &Path) {
             );
         }
         repeats_reads(dir).await;
-        eventually("the replicas agree", async || replicas_agree(dir, level).await).await;
+        eventually("the replicas agree", async || replicas_agree(dir, FeatureLevel::OLDEST_SERVED).await)
+            .await;
         dev.stop().await;
 
         std::fs::write(&file, &manifest).unwrap();

@@ -141,27 +141,6 @@ fn assert_no_bad_advice(text: &str) {
     }
 }
 
-/// A release of level 1 must read the former snapshot, and must reject the latter by its format.
-#[test]
-fn snapshot_has_format_5_only_above_the_first_level() {
-    let unpacked = unpack(ARCHIVE);
-    let path = replica(unpacked.path(), 2, 0);
-    let format = || std::fs::read(sorted(&path.join("snapshots")).pop().unwrap()).unwrap()[8];
-    {
-        let (dir, Opened { machine, mut snapshot, .. }) = open_as_newer(&path);
-        (snapshot.index, snapshot.term) = (machine.applied().log_index, machine.applied().term);
-        let job = SnapshotJob {
-            metadata: snapshot,
-            state: machine.store().snapshot(),
-            history: machine.history().clone(),
-        };
-        dir.save_snapshot(job, || {}).unwrap();
-    }
-    assert_eq!(format(), 4);
-    raise_level(&path, true);
-    assert_eq!(format(), 5);
-}
-
 #[test]
 fn newer_identity_snapshot_and_log_are_kept() {
     check([

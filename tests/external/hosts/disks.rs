@@ -102,7 +102,7 @@ fn f02_replica_with_disk_error_stops_until_its_process_restarts() {
 fn f02_node_with_full_disk_recovers_without_data_loss() {
     let options = Options {
         volume_bytes: Some(160 << 20),
-        is_first_level: false,
+        feature_level: None,
         arguments: &["--wal-segment-bytes", "4194304", "--snapshot-log-bytes", "4194304"],
     };
     run_on_hosts(options, async |cluster| {
@@ -122,7 +122,7 @@ fn f02_node_with_full_disk_recovers_without_data_loss() {
 fn full_volumes_reject_messages_and_recover_after_a_purge() {
     let options = Options {
         volume_bytes: Some(by_effort(176, 256) << 20),
-        is_first_level: false,
+        feature_level: None,
         arguments: &["--wal-segment-bytes", "4194304", "--snapshot-log-bytes", "16777216"],
     };
     run_on_hosts(options, async |cluster| {
@@ -163,7 +163,7 @@ fn full_volumes_reject_messages_and_recover_after_a_purge() {
 fn partition_that_fills_the_volumes_of_a_set_leaves_space_for_its_neighbors() {
     let options = Options {
         volume_bytes: Some(by_effort(176, 256) << 20),
-        is_first_level: false,
+        feature_level: None,
         arguments: &["--in-set", "--wal-segment-bytes", "4194304", "--snapshot-log-bytes", "16777216"],
     };
     run_on_hosts(options, async |cluster| {
@@ -213,7 +213,7 @@ fn f02_snapshot_that_does_not_fit_is_reported_and_saved_later() {
     // The preallocated log segments last longer than this test.
     let options = Options {
         volume_bytes: Some(256 << 20),
-        is_first_level: false,
+        feature_level: None,
         arguments: &["--wal-segment-bytes", "16777216", "--snapshot-log-bytes", "1048576"],
     };
     run_on_hosts(options, async |cluster| {
@@ -278,7 +278,7 @@ fn set_links_to_others(cluster: &HostCluster, node: usize, link: Link) {
 fn f02_received_snapshot_that_does_not_fit_is_reported_and_retried() {
     let options = Options {
         volume_bytes: Some(256 << 20),
-        is_first_level: false,
+        feature_level: None,
         arguments: &[
             "--wal-segment-bytes",
             "16777216",

@@ -20,8 +20,8 @@ pub(crate) struct Options {
     pub(crate) volume_bytes: Option<u64>,
     /// Additional arguments of each node.
     pub(crate) arguments: &'static [&'static str],
-    /// Whether the partitions start at the first feature level, instead of the latest one.
-    pub(crate) is_first_level: bool,
+    /// The feature level at which the partitions start; `None` for the latest one.
+    pub(crate) feature_level: Option<FeatureLevel>,
 }
 
 /// A running group. Fields are dropped in this order.
@@ -45,7 +45,7 @@ pub(crate) fn run_on_hosts(options: Options, test: impl AsyncFnOnce(&mut HostClu
     let network = Network::between(&hosts);
     let mut group = ProcessGroup::default();
     group.settings.partitions = PARTITIONS as u32;
-    group.settings.is_first_level = options.is_first_level;
+    group.settings.feature_level = options.feature_level.unwrap_or(FeatureLevel::LATEST);
     for node in 0..NODES {
         let [client, peer, admin] = [5678, 5680, 5681].map(|port| (address(node), port).into());
         group.ports.insert(node, Addresses { client, peer, admin });
@@ -88,11 +88,17 @@ impl HostCluster {
     /// Raises every partition to the latest feature level, as the operator does. Waits until all replicas have it.
     pub(crate) async fn raise_feature_level(&self) {
         self.group.raise_feature_level().await;
-        let raised = self.view.wait_for("all replicas have the latest feature level", |seen| {
-            let raised = seen.iter().filter(|seen| seen.replica.feature_level == FeatureLevel::LATEST.get());
-            (raised.count() == NODES * PARTITIONS).then_some(())
+        self.wait_for_feature_level(FeatureLevel::LATEST).await;
+    }
+
+    /// Waits until all replicas have exactly this feature level.
+    pub(crate) async fn wait_for_feature_level(&self, level: FeatureLevel) {
+        let what = format!("all replicas have feature level {}", level.get());
+        let reached = self.view.wait_for(&what, |seen| {
+            let at_level = seen.iter().filter(|seen| seen.replica.feature_level == level.get());
+            (at_level.count() == NODES * PARTITIONS).then_some(())
         });
-        raised.await;
+        reached.await;
     }
 
     /// Starts a node that is not running.

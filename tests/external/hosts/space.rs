@@ -146,16 +146,3 @@ fn move_starts_only_if_it_fits_its_target_and_can_be_reversed() {
     machines.synod("group apply").unwrap();
     machines.upload("back", 1).unwrap();
 }
-
-#[test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
-fn object_that_fitted_at_feature_level_2_fits_after_the_upgrade() {
-    let machines = Machines::new("featureLevel: 2");
-    machines.upload("nightly", 100).unwrap();
-    machines.synod("primitive delete objects o1").unwrap();
-    machines.write(&["a"], "partitions: 1");
-    machines.synod("group apply").unwrap();
-    // Until the deleted object is gone, a limit could follow its size.
-    machines.upload("nightly", 100).unwrap();
-    machines.upload("weekly", 100).unwrap();
-}

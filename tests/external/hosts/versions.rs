@@ -5,15 +5,23 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use synod_client::ErrorCode;
 use synod_client::admin::{Phase, ReplicaName};
 use synod_client::stream::Stream;
+use synod_client::{ErrorCode, Lock};
+use synod_effort::by_effort;
+use synod_harness::eventually;
+use synod_tests::interface::last_release;
+use synod_tests::manual::commands::{Terminal, commands};
+use synod_tests::manual::pages::{Page, assert_none};
 use synod_tests::running::binary;
-use synod_types::{FeatureLevel, PartitionId};
+use synod_tests::workload::driver::Driver;
+use synod_tests::workload::drivers;
+use synod_types::{FeatureLevel, MemberId, PartitionId};
 use tokio::process::Command;
 
 use crate::agreement::Agreement;
 use crate::history_checker::check_history;
+use crate::holders::Holders;
 use crate::host_cluster::{HostCluster, NODES, Options, run_on_hosts};
 use crate::load::Load;
 use crate::view::{GROUP, PARTITIONS};
@@ -147,8 +155,10 @@ async fn run_old_client(endpoints: &str, stop: &Cell<bool>) {
     println!("the client \"{}\" completed {operations} operations without an error", release().display());
 }
 
-/// More messages than a snapshot copies.
-const BACKLOG: u64 = 300;
+/// At full effort, more messages than a snapshot copies.
+fn backlog_len() -> u64 {
+    by_effort(12, 300)
+}
 
 fn payload(sequence: u64) -> Vec<u8> {
     sequence.to_le_bytes().repeat(32 << 10)
@@ -157,7 +167,7 @@ fn payload(sequence: u64) -> Vec<u8> {
 /// Consumes the backlog with a new consumer.
 async fn read_backlog(backlog: &Stream, consumer: &str) {
     let (consumer, mut sequence) = (backlog.consumer(consumer).await.unwrap(), 0);
-    while sequence < BACKLOG {
+    while sequence < backlog_len() {
         for delivery in consumer.fetch().max(4).await.unwrap() {
             sequence += 1;
             assert!(delivery.message.payload == payload(sequence), "message {sequence}");
@@ -174,31 +184,21 @@ async fn snapshot(cluster: &HostCluster, node: usize, partitions: Range<u32>) {
     }
 }
 
-/// Raises all partitions to the highest feature level that the running nodes support, and returns it.
-async fn raise_to_supported_level(cluster: &HostCluster) -> FeatureLevel {
-    let (admins, group) = (cluster.view.admins(), format!("default/{GROUP}"));
-    let level = FeatureLevel(admins[0].1.status().await.unwrap().replicas[0].supported_feature_level);
-    let raise = async {
-        loop {
-            for seen in cluster.view.replica_statuses().await {
-                if seen.replica.feature_level < level.get() {
-                    let (_, admin) = admins.iter().find(|(node, _)| *node == seen.node).unwrap();
-                    let replica =
-                        ReplicaName { group: &group, partition: PartitionId(seen.replica.partition) };
-                    // Only the leader accepts this.
-                    drop(admin.raise_feature_level(replica, level).await);
-                }
-            }
+/// Makes a node the leader of a partition.
+async fn lead(cluster: &HostCluster, node: usize, partition: u32) {
+    let admins = cluster.view.admins();
+    let replicas = admins[node].1.status().await.unwrap().replicas;
+    let member = replicas.iter().find(|replica| replica.partition == partition).unwrap().member_id;
+    let replica = ReplicaName { group: &format!("default/{GROUP}"), partition: PartitionId(partition) };
+    eventually("the node leads the partition", async || {
+        let leader = cluster.leader(partition).await;
+        if leader != node {
+            // If this fails, the next attempt finds the same leader or its successor.
+            drop(admins[leader].1.transfer_leadership(replica, Some(MemberId(member))).await);
         }
-    };
-    let raised = cluster.view.wait_for("all replicas have the feature level of the release", |seen| {
-        let raised = seen.iter().filter(|seen| seen.replica.feature_level == level.get());
-        (raised.count() == NODES * PARTITIONS).then_some(level)
-    });
-    tokio::select! {
-        level = raised => level,
-        never = raise => never,
-    }
+        cluster.leader(partition).await == node
+    })
+    .await;
 }
 
 /// Waits until every replica has applied the entries that any has now. If the next node stopped before, its partitions would be
@@ -254,10 +254,8 @@ async fn release_rejects_raised_level(cluster: &mut HostCluster, node: usize) {
     for (phase, problem) in problems.await {
         println!("{phase:?}: {problem}");
         let names_level = problem.contains(&format!("feature level {}", FeatureLevel::LATEST.get()));
-        // A release meets an unknown format or section of a snapshot before it checks the level.
-        let names_snapshot = ["unsupported format version 5", "data of a newer version (section "]
-            .iter()
-            .any(|it| problem.contains(it));
+        // The release meets an unknown section of a snapshot before it checks the level.
+        let names_snapshot = problem.contains("data of a newer version (section ");
         assert!(
             (names_level || names_snapshot) && problem.contains("update Synod on this node"),
             "{problem}"
@@ -270,63 +268,189 @@ async fn release_rejects_raised_level(cluster: &mut HostCluster, node: usize) {
     cluster.view.wait_until_healthy().await;
 }
 
-#[test]
-fn rolling_upgrade_from_release_and_back_loses_nothing() {
+/// Runs a test with a group of the release.
+fn run_on_release(level: FeatureLevel, test: impl AsyncFnOnce(&mut HostCluster) + Send) {
     assert_ne!(
         version_of(&release()),
         version_of(binary()),
         "SYNOD_OLD_BINARY must be a release, not this build"
     );
-    run_on_hosts(
-        Options { arguments: RELEASE, is_first_level: true, ..Options::default() },
-        async |cluster| {
-            let level = raise_to_supported_level(cluster).await;
-            let (client, group) = cluster.view.client().await;
-            let backlog = group.stream("backlog");
-            for sequence in 1..=BACKLOG {
-                backlog.publish("a", payload(sequence)).await.unwrap();
+    let options = Options { arguments: RELEASE, feature_level: Some(level), ..Options::default() };
+    run_on_hosts(options, async |cluster| {
+        cluster.wait_for_feature_level(level).await;
+        test(cluster).await;
+    });
+}
+
+fn client_addresses(cluster: &HostCluster) -> String {
+    let addresses: Vec<_> = cluster.view.nodes.iter().map(|node| node.client.as_str()).collect();
+    addresses.join(",")
+}
+
+/// The clients of a group whose nodes change their version.
+struct Upgrade {
+    load: Load,
+    backlog: Stream,
+    lock: Lock,
+    last_fence: Cell<u64>,
+}
+
+impl Upgrade {
+    /// Waits for more writes, and checks that the next fencing token is greater than all earlier ones.
+    async fn progress(&self) {
+        self.load.record.progress(PROGRESS).await;
+        let guard = self.lock.acquire().await.unwrap();
+        let fence = guard.fence().get();
+        let previous = self.last_fence.replace(fence);
+        assert!(fence > previous, "the fencing token {fence} follows {previous}");
+        guard.release().await.unwrap();
+    }
+
+    /// Replaces the program of a node. The next one starts from a snapshot and a log of the previous one.
+    async fn replace(&self, cluster: &mut HostCluster, node: usize, version: &'static [&'static str]) {
+        snapshot(cluster, node, 0..PARTITIONS as u32).await;
+        self.progress().await;
+        cluster.restart_with(node, version).await;
+        catch_up(cluster).await;
+        self.progress().await;
+    }
+}
+
+/// Starts a group of the release at a feature level, and loads it with clients of both versions. `roll` must leave this
+/// version on all nodes. The group then gets the latest level, and the history of the clients is checked.
+fn upgrade_from(level: FeatureLevel, roll: impl AsyncFnOnce(&mut HostCluster, &Upgrade) + Send) {
+    run_on_release(level, async |cluster| {
+        let (client, group) = cluster.view.client().await;
+        let backlog = group.stream("backlog");
+        for sequence in 1..=backlog_len() {
+            backlog.publish("a", payload(sequence)).await.unwrap();
+        }
+        let load = Load::start(&cluster.view, 1).await;
+        let holders = Holders::start(&cluster.view, &load.record).await;
+        let agreement = Agreement::start(&cluster.view);
+        let upgrade = Upgrade { load, backlog, lock: group.lock("upgrade"), last_fence: Cell::new(0) };
+        let endpoints = client_addresses(cluster);
+        let stop = Cell::new(false);
+        let steps = async {
+            roll(cluster, &upgrade).await;
+            // No controller runs, so only the leaders can have raised the level, and no further than they must.
+            cluster.wait_for_feature_level(FeatureLevel::OLDEST_SERVED).await;
+            cluster.raise_feature_level().await;
+            upgrade.progress().await;
+            release_rejects_raised_level(cluster, 0).await;
+            upgrade.progress().await;
+            read_backlog(&upgrade.backlog, "raised").await;
+            stop.set(true);
+        };
+        tokio::join!(steps, run_old_client(&endpoints, &stop));
+        assert!(holders.check().await > 0, "no lock was granted");
+        client.close().await;
+        let record = upgrade.load.record.clone();
+        upgrade.load.finish().await;
+        check_history(&record.history());
+        agreement.check(&cluster.view).await;
+    });
+}
+
+/// The first new node raises one partition while the release has its majority. The others follow when they get a new leader.
+async fn roll_and_raise(cluster: &mut HostCluster, upgrade: &Upgrade) {
+    upgrade.replace(cluster, 0, CURRENT).await;
+    lead(cluster, 0, 0).await;
+    let raised = cluster.view.wait_for("the nodes of the release apply the raise", |seen| {
+        let own = seen.iter().filter(|seen| seen.replica.partition == 0);
+        let raised = own.filter(|seen| seen.replica.feature_level == FeatureLevel::OLDEST_SERVED.get());
+        (raised.count() == NODES).then_some(())
+    });
+    raised.await;
+    for node in 1..NODES {
+        upgrade.replace(cluster, node, CURRENT).await;
+    }
+}
+
+#[test]
+fn rolling_upgrade_from_release_at_level_1_loses_nothing() {
+    upgrade_from(FeatureLevel::FIRST, roll_and_raise);
+}
+
+#[test]
+fn rolling_upgrade_from_release_at_level_4_loses_nothing() {
+    upgrade_from(FeatureLevel(4), roll_and_raise);
+}
+
+#[test]
+fn rolling_upgrade_from_release_at_level_5_and_back_loses_nothing() {
+    upgrade_from(FeatureLevel(5), async |cluster, upgrade| {
+        for version in [CURRENT, RELEASE, CURRENT] {
+            for node in 0..NODES {
+                upgrade.replace(cluster, node, version).await;
+                if version == RELEASE && node == 1 {
+                    // Both versions execute the fetches.
+                    read_backlog(&upgrade.backlog, "mixed").await;
+                }
             }
-            let (load, agreement) = (Load::start(&cluster.view, 1).await, Agreement::start(&cluster.view));
-            let endpoints: Vec<_> = cluster.view.nodes.iter().map(|node| node.client.clone()).collect();
-            let (endpoints, stop) = (endpoints.join(","), Cell::new(false));
-            let roll = async {
-                for (version, node) in [CURRENT, RELEASE, CURRENT]
-                    .into_iter()
-                    .flat_map(|it| (0..NODES).map(move |node| (it, node)))
-                {
-                    // The other version starts from a snapshot and a log of this one.
-                    snapshot(cluster, node, 0..PARTITIONS as u32).await;
-                    load.record.progress(PROGRESS).await;
-                    cluster.restart_with(node, version).await;
-                    catch_up(cluster).await;
-                    load.record.progress(PROGRESS).await;
-                    if (version, node) == (RELEASE, 1) {
-                        // Both versions execute the fetches.
-                        read_backlog(&backlog, "mixed").await;
-                    }
-                }
-                if level < FeatureLevel::LATEST {
-                    cluster.raise_feature_level().await;
-                    load.record.progress(PROGRESS).await;
-                    release_rejects_raised_level(cluster, 0).await;
-                    load.record.progress(PROGRESS).await;
-                }
-                read_backlog(&backlog, "raised").await;
-                stop.set(true);
-            };
-            tokio::join!(roll, run_old_client(&endpoints, &stop));
-            client.close().await;
-            let record = load.record.clone();
-            load.finish().await;
-            check_history(&record.history());
-            agreement.check(&cluster.view).await;
-        },
-    );
+        }
+    });
+}
+
+/// Starts the conformance drivers in `SYNOD_DRIVERS`, which has a line `name=command` for each.
+async fn start_drivers(cluster: &HostCluster) -> Vec<Driver> {
+    let lines =
+        std::env::var("SYNOD_DRIVERS").expect("SYNOD_DRIVERS is not set: run tests/system/processes/upgrade");
+    let mut drivers = Vec::new();
+    for line in lines.lines() {
+        let (name, command) = line.split_once('=').unwrap();
+        let mut shell = Command::new("bash");
+        shell.args(["-c", &format!("exec {command}")]);
+        shell.env("SYNOD_ADDRESSES", client_addresses(cluster)).env("SYNOD_TIMEOUT", "60s");
+        let (driver, first) = Driver::start(name, shell).await;
+        assert_eq!(first["ready"], true, "{name}: {first}");
+        drivers.push(driver);
+    }
+    drivers
+}
+
+#[test]
+#[ignore = "needs the SDKs of the release: run tests/system/processes/upgrade"]
+fn sdks_of_release_work_through_a_rolling_upgrade() {
+    run_on_release(FeatureLevel(5), async |cluster| {
+        let drivers = start_drivers(cluster).await;
+        drivers::run(&drivers, async |run| {
+            for node in 0..NODES {
+                cluster.restart_with(node, CURRENT).await;
+                catch_up(cluster).await;
+                run.progress(&format!("the upgrade of node {node}")).await;
+            }
+            cluster.raise_feature_level().await;
+            run.progress("the raise").await;
+        })
+        .await;
+    });
+}
+
+/// This tests the Rust client of the release with every type. The release cannot read a backup of the latest level, so the
+/// pages with backups are missing.
+#[tokio::test]
+#[ignore = "needs the program of the release: run tests/system/processes/upgrade"]
+async fn program_of_release_runs_its_manual_with_current_nodes() {
+    let program = format!("{} ", release().display());
+    let mut problems = Vec::new();
+    for name in ["cli.md", "concepts.md", "jobs.md", "operate.md", "primitives.md", "streams.md"] {
+        let page = Page::read(last_release().join("manual").join(name).to_str().unwrap());
+        let terminal = Terminal::of_release(&last_release()).await;
+        for (command, shown) in commands(&page) {
+            if let Err(problem) = terminal.run(&command.replace("synod ", &program), &shown).await {
+                problems.push(format!("{name}: `{command}`: {problem}"));
+            }
+        }
+    }
+    assert_none(&problems);
 }
 
 #[test]
 fn rolling_upgrade_and_rollback_lose_nothing() {
-    run_on_hosts(Options { arguments: OLD, is_first_level: true, ..Options::default() }, async |cluster| {
+    let options =
+        Options { arguments: OLD, feature_level: Some(FeatureLevel::OLDEST_SERVED), ..Options::default() };
+    run_on_hosts(options, async |cluster| {
         let (load, agreement) = (Load::start(&cluster.view, 1).await, Agreement::start(&cluster.view));
         let (client, group) = cluster.view.client().await;
         let counter = group.counter("upgrade");

@@ -1,5 +1,6 @@
 //! A node whose state is limited to 64 MiB stays below 256 MiB of memory, with large requests of every type.
 
+use prost::Message as _;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Command, Create, Query};
