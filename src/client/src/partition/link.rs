@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture};
-use synod_proto::session::v1::{ClientFrame, ServerFrame};
+use synod_proto::session::v1::ServerFrame;
 use synod_proto::types::v1::LeaderHint;
 use synod_types::{ErrorCode, Monotonic};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -99,7 +99,8 @@ impl Link {
     /// Starts the task on the runtime of the client. It connects on first use.
     pub(crate) fn start(target: Target, settings: Settings, context: LinkContext) -> Self {
         let (commands, queue) = mpsc::unbounded_channel();
-        let (runtime, trace_id_of) = (context.connections.runtime().clone(), context.trace_id_of);
+        let runtime = context.connections.runtime().clone();
+        let trace_id_of = context.trace_id_of;
         let driver = Driver {
             pipeline: Pipeline::new(settings, context.seen.clone(), clock::random()),
             route: Route::new(target, clock::random()),
@@ -123,12 +124,23 @@ impl Link {
         let (answer, answered) = oneshot::channel();
         let id = self.next_id();
         let mut abandon = Abandon { commands: Some(&self.commands), id };
-        let trace_id = self.trace_id_of.and_then(|of| of(&tracing::Span::current())).map(Box::new);
-        let request = Request { id, work, deadline: Some(deadline), answer: Some(answer), trace_id };
+        let request =
+            Request { id, work, deadline: Some(deadline), answer: Some(answer), trace_id: self.trace_id() };
         self.send(Command::Submit(request))?;
         let answer = answered.await;
+        // The pipeline has finished the request, so there is nothing to abandon.
         abandon.commands = None;
-        answer.unwrap_or_else(|_| Err(self.runtime.why_ended().into_ambiguous()))
+        match answer {
+            Ok(answer) => answer,
+            // The task was dropped with its runtime, possibly after it had sent the request.
+            Err(_) => Err(self.runtime.why_ended().into_ambiguous()),
+        }
+    }
+
+    /// The trace of the caller, which the server names in its log of slow requests.
+    fn trace_id(&self) -> Option<Box<[u8; 16]>> {
+        let trace_id_of = self.trace_id_of?;
+        trace_id_of(&tracing::Span::current()).map(Box::new)
     }
 
     /// Executes a request in the background, and retries it for as long as its session is alive.
@@ -246,6 +258,7 @@ impl Connection {
     }
 }
 
+/// The state of the task.
 struct Driver {
     pipeline: Pipeline,
     route: Route,
@@ -257,10 +270,11 @@ struct Driver {
     new_grant: Option<Bytes>,
     /// Callers that wait until the link is closed.
     closing: Vec<oneshot::Sender<()>>,
+    /// Set after a close: when the link ends, even with pending requests.
     closes_at: Option<Monotonic>,
     /// Set until the leader has responded again.
     outage: Option<Fault>,
-    /// That of the last attempt to connect.
+    /// The certificates of the last attempt to connect.
     trust: Trust,
     /// Set while the nodes reject the certificate of the client.
     rejected_since: Option<Monotonic>,
@@ -286,19 +300,27 @@ impl Driver {
             let is_open = self.closes_at.is_none();
             tokio::select! {
                 taken = queue.recv_many(&mut inbox, INBOX), if is_open => {
+                    // All senders are dropped, so no request can follow.
                     if taken == 0 {
                         self.close(now);
                     }
-                    inbox.drain(..).for_each(|command| self.take(command));
+                    for command in inbox.drain(..) {
+                        self.take(command);
+                    }
                 }
                 event = self.connection.next(wants_to_send) => self.on_connection_event(event),
                 Some(leader) = OptionFuture::from(self.poll.as_mut().map(LeaderPoll::next)) => self.on_leader(leader),
                 Ok(()) = topology.changed() => self.on_topology(&topology.borrow_and_update().clone()),
-                Ok(()) = outdated.changed() => outdated.borrow().iter().for_each(|error| self.pipeline.fail_all(error)),
+                Ok(()) = outdated.changed() => {
+                    if let Some(error) = &*outdated.borrow() {
+                        self.pipeline.fail_all(error);
+                    }
+                }
                 Some(grant) = grants.next() => self.new_grant = Some(grant),
                 () = timer.fired() => {}
             }
         }
+        // The closed pipeline rejects what is still in the queue. So these callers learn that nothing was sent.
         queue.close();
         while let Ok(command) = queue.try_recv() {
             self.take(command);
@@ -325,15 +347,20 @@ impl Driver {
     }
 
     fn is_done(&self, now: Monotonic) -> bool {
-        self.closes_at.is_some_and(|at| self.pipeline.is_closed() || at <= now)
+        let Some(closes_at) = self.closes_at else { return false };
+        self.pipeline.is_closed() || closes_at <= now
     }
 
+    /// When the task must wake up, even without a command or a frame.
     fn deadline(&self, now: Monotonic) -> Option<Monotonic> {
         let retry = match &self.connection {
             Connection::Idle { until } if self.pipeline.needs_connection() => Some(*until),
             _ => None,
         };
-        let poll = self.silence().filter(|_| self.poll.is_none()).map(|(_, since)| since + FIRST_QUESTION);
+        let poll = match self.silence() {
+            Some((_, since)) if self.poll.is_none() => Some(since + FIRST_QUESTION),
+            _ => None,
+        };
         [self.pipeline.deadline(now), retry, poll, self.closes_at].into_iter().flatten().min()
     }
 
@@ -347,16 +374,23 @@ impl Driver {
         }
     }
 
+    /// Asks the other replicas for the leader during a long silence. Each silence has a poll of its own.
     fn maintain_poll(&mut self, now: Monotonic) {
-        let silence = self.silence().filter(|(_, since)| *since + FIRST_QUESTION <= now);
-        if silence.map(|(_, since)| since) != self.poll.as_ref().map(LeaderPoll::since) {
-            self.poll = silence.map(|(silent, since)| LeaderPoll::new(&self.context, silent, since));
+        match self.silence() {
+            Some((silent, since)) if since + FIRST_QUESTION <= now => {
+                let is_polling = matches!(&self.poll, Some(poll) if poll.since() == since);
+                if !is_polling {
+                    self.poll = Some(LeaderPoll::new(&self.context, silent, since));
+                }
+            }
+            _ => self.poll = None,
         }
     }
 
     /// Leaves a silent replica if another one leads.
     fn on_leader(&mut self, leader: LeaderHint) {
-        let Some(silent) = self.silence().map(|(address, _)| address.to_owned()) else { return };
+        let Some((silent, _)) = self.silence() else { return };
+        let silent = silent.to_owned();
         if self.route.is_replaced(&silent, leader) {
             let StreamIdentity { group, partition, .. } = &self.context.identity;
             tracing::info!(group, %partition, silent, "no response from the replica, moving to the leader");
@@ -384,20 +418,17 @@ impl Driver {
     }
 
     fn connect(&mut self, now: Monotonic) {
-        self.connection = match self.route.next(&self.partition()) {
-            Some(address) => {
-                let LinkContext { connections, identity, topology, grants, .. } = self.context.clone();
-                let trust = topology.borrow().trust.clone();
-                self.trust = trust.clone();
-                let to = address.clone();
-                let opening =
-                    async move { ReplicaStream::open(&connections, to, &trust, identity, grants).await };
-                let opening = opening.boxed();
-                Connection::Connecting { address, since: now, opening }
-            }
+        let Some(address) = self.route.next(&self.partition()) else {
             // No replica is known yet.
-            None => Connection::Idle { until: now + self.route.failed("") },
+            self.connection = Connection::Idle { until: now + self.route.failed("") };
+            return;
         };
+        let LinkContext { connections, identity, topology, grants, .. } = self.context.clone();
+        let trust = topology.borrow().trust.clone();
+        self.trust = trust.clone();
+        let to = address.clone();
+        let opening = async move { ReplicaStream::open(&connections, to, &trust, identity, grants).await };
+        self.connection = Connection::Connecting { address, since: now, opening: opening.boxed() };
     }
 
     fn on_connection_event(&mut self, event: Event) {
@@ -413,24 +444,31 @@ impl Driver {
                 self.connection_lost(error);
             }
             Event::Opened(Err(error)) | Event::Received(Err(error)) => self.connection_lost(error),
-            Event::Writable => {
-                let Connection::Connected(stream) = &self.connection else { return };
-                let (frame, grant) = (self.pipeline.next_frame(clock::now()), self.new_grant.take());
-                if frame.is_some() || grant.is_some() {
-                    let frame = frame.unwrap_or_default();
-                    // This is the only sender, and the stream has capacity.
-                    let _ =
-                        stream.outbound.try_send(ClientFrame { grant: grant.unwrap_or_default(), ..frame });
-                }
-            }
-            Event::Received(Ok(frame)) => {
-                self.pipeline.receive(clock::now(), frame);
-                self.follow_redirect();
-                if !self.pipeline.is_searching() && self.outage.take().is_some() {
-                    let StreamIdentity { group, partition, .. } = &self.context.identity;
-                    tracing::info!(group, %partition, "connection restored");
-                }
-            }
+            Event::Writable => self.send_frame(),
+            Event::Received(Ok(frame)) => self.on_frame(frame),
+        }
+    }
+
+    /// The frame is built only when the stream can take it, so it has all requests that have arrived in the meantime.
+    fn send_frame(&mut self) {
+        let Connection::Connected(stream) = &self.connection else { return };
+        let mut frame = self.pipeline.next_frame(clock::now());
+        if let Some(grant) = self.new_grant.take() {
+            frame.get_or_insert_default().grant = grant;
+        }
+        if let Some(frame) = frame {
+            // This is the only sender, and the stream has capacity. If the stream has ended, the next event reports that.
+            let _ = stream.outbound.try_send(frame);
+        }
+    }
+
+    fn on_frame(&mut self, frame: ServerFrame) {
+        self.pipeline.receive(clock::now(), frame);
+        self.follow_redirect();
+        // Any replica can send a frame. The outage ends only when a leader has answered the search.
+        if !self.pipeline.is_searching() && self.outage.take().is_some() {
+            let StreamIdentity { group, partition, .. } = &self.context.identity;
+            tracing::info!(group, %partition, "connection restored");
         }
     }
 
@@ -482,12 +520,16 @@ impl Driver {
     fn certificate_rejected(&mut self, error: Error) {
         let now = clock::now();
         let is_renewed = self.context.topology.borrow().trust != self.trust;
-        if !is_renewed && self.rejected_since.is_none() {
+        if is_renewed {
+            return self.disconnect(Duration::ZERO, Some(error));
+        }
+        if self.rejected_since.is_none() {
             // With the other problems of credentials, which the command line shows.
             tracing::warn!(target: "synod_client::connection::credential_files", %error, "the certificate was rejected, will retry");
         }
-        self.disconnect(if is_renewed { Duration::ZERO } else { REJECTED_WAIT }, Some(error.clone()));
-        if !is_renewed && now.since(*self.rejected_since.get_or_insert(now)) > RELOAD_INTERVAL {
+        let rejected_since = *self.rejected_since.get_or_insert(now);
+        self.disconnect(REJECTED_WAIT, Some(error.clone()));
+        if now.since(rejected_since) > RELOAD_INTERVAL {
             self.pipeline.fail_awaited(&error);
         }
     }

@@ -35,6 +35,11 @@ impl Backlog {
     /// Whether a waiting write would probably get its reply after its deadline. It first waits for a fifth of its time, so that
     /// callers do not spin.
     pub(super) fn is_too_late(&self, since: Monotonic, deadline: Monotonic, now: Monotonic) -> bool {
-        self.exists && deadline.since(now) < (self.latency * 3 / 2).min(4 * now.since(since))
+        if !self.exists {
+            return false;
+        }
+        let time_left = deadline.since(now);
+        let waited = now.since(since);
+        time_left < self.latency * 3 / 2 && time_left < 4 * waited
     }
 }

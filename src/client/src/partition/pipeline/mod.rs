@@ -61,6 +61,7 @@ use crate::partition::leader_poll::FIRST_QUESTION;
 /// Maximum number of pending requests, queued or in flight. More are rejected.
 const PENDING_MAX: usize = 100_000;
 
+/// Matches a reply to its request on the stream. Each attempt of a request has a new one.
 type Tag = u64;
 
 /// Settings of a pipeline.
@@ -105,18 +106,21 @@ struct Pending {
     in_flight: bool,
     /// Whether a write might have been executed: it was sent under its identity, and no server has rejected it.
     uncertain: bool,
+    /// How often the request has waited in `later`. The delay grows with it.
     tries: u32,
     /// The last error of this request.
     problem: Option<Error>,
 }
 
 impl Pending {
+    /// The place of this write in the queue.
     fn queued_write(&self, id: RequestId) -> QueuedWrite {
-        self.write_id.as_ref().map_or(QueuedWrite::New(id), |write_id| QueuedWrite::Again {
-            session: write_id.liveness.session(),
-            sequence: write_id.sequence,
-            id,
-        })
+        match &self.write_id {
+            Some(write_id) => {
+                QueuedWrite::Again { session: write_id.session(), sequence: write_id.sequence, id }
+            }
+            None => QueuedWrite::New(id),
+        }
     }
 
     fn may_have_happened(&self) -> bool {
@@ -129,6 +133,12 @@ impl Pending {
 struct WriteId {
     liveness: Arc<SessionLiveness>,
     sequence: u64,
+}
+
+impl WriteId {
+    fn session(&self) -> SessionId {
+        self.liveness.session()
+    }
 }
 
 /// A queued write. Writes that were sent before come first, in the order of their sequence numbers, because the server
@@ -167,6 +177,8 @@ pub(crate) struct Pipeline {
     seen: Arc<AtomicU64>,
     backoff: Backoff,
     session: Session,
+    /// Every request that has not finished. It is in exactly one of `writes`, `reads`, `later` and `in_flight`. These can also
+    /// have finished requests, which are skipped when their turn comes.
     pending: HashMap<RequestId, Pending>,
     writes: BTreeSet<QueuedWrite>,
     backlog: Backlog,
@@ -250,10 +262,12 @@ impl Pipeline {
             tries: 0,
             problem: None,
         };
-        self.pending.insert(id, pending);
+        let previous = self.pending.insert(id, pending);
+        debug_assert!(previous.is_none(), "two requests have the ID {id}");
         self.queue(id);
     }
 
+    /// Checks the limits, and binds a write for the current session to that session.
     fn admit(&self, work: &mut Work) -> Result<()> {
         if self.is_closing {
             return Err(Error::closed());
@@ -269,8 +283,7 @@ impl Pipeline {
             return Err(Reason::RequestTooLarge.error(message).into());
         }
         let Work::Write { scope, .. } = work else { return Ok(()) };
-        let current = self.session.open().map(|open| open.liveness.session());
-        match (*scope, current) {
+        match (*scope, self.session.id()) {
             (SessionScope::Any, _) => Ok(()),
             (SessionScope::Only(session), Some(current)) if session == current => Ok(()),
             (SessionScope::Current, Some(current)) => {
@@ -288,6 +301,7 @@ impl Pipeline {
 
     /// A stream to a replica was opened. Nothing was sent on it yet.
     pub(crate) fn connected(&mut self, now: Monotonic) {
+        debug_assert!(self.in_flight.is_empty(), "a tag of the previous stream is still in use");
         self.connected = true;
         self.redirect = None;
         self.silent_since = None;
@@ -299,7 +313,9 @@ impl Pipeline {
         self.connected = false;
         self.has_asked = false;
         self.end_silence(self.last_tick);
-        self.problem = problem.or(self.problem.take());
+        if problem.is_some() {
+            self.problem = problem;
+        }
         self.backlog = Backlog::default();
         self.watches.disconnected();
         self.session.disconnected();
@@ -311,12 +327,15 @@ impl Pipeline {
                 _ => None,
             })
             .collect();
+        // The latest request comes first, because each read goes to the front of its queue.
         again.sort_unstable_by_key(|id| std::cmp::Reverse(*id));
         for id in again {
             let Some(pending) = self.pending.get_mut(&id) else { continue };
+            debug_assert!(pending.in_flight, "request {id} has a tag, but is queued");
             pending.in_flight = false;
             match pending.work {
                 Work::Write { .. } => {
+                    // The server might have executed the write, and only the reply is lost.
                     pending.uncertain = true;
                     self.queue(id);
                     self.fail_if_session_over(id);
@@ -333,7 +352,7 @@ impl Pipeline {
 
     /// Whether the server has been silent for too long while requests are in flight.
     pub(crate) fn is_stalled(&self, now: Monotonic) -> bool {
-        self.stalls_at().is_some_and(|at| at <= now)
+        self.stalls_at().is_some_and(|stall| stall <= now)
     }
 
     /// Since when the server has been silent while requests are in flight.
@@ -342,22 +361,27 @@ impl Pipeline {
     }
 
     fn stalls_at(&self) -> Option<Monotonic> {
-        let Settings { stall_timeout, slow_stall_timeout, .. } = self.settings;
-        self.silent_since
-            .map(|since| since + if since < self.slow_until { slow_stall_timeout } else { stall_timeout })
+        let since = self.silent_since?;
+        let is_slow = since < self.slow_until;
+        let timeout = if is_slow { self.settings.slow_stall_timeout } else { self.settings.stall_timeout };
+        Some(since + timeout)
     }
 
     fn end_silence(&mut self, now: Monotonic) {
-        if self.silent_since.take().is_some_and(|since| since + self.settings.stall_timeout <= now) {
+        let Some(since) = self.silent_since.take() else { return };
+        // A large frame on a slow network can explain so long a silence. With the same timeout, it would never get through.
+        if since + self.settings.stall_timeout <= now {
             self.slow_until = now + self.settings.slow_stall_timeout;
         }
     }
 
     /// When a keep-alive tests a silent server. Its reply shows that a write only takes long, before the client asks other replicas.
     fn probes_at(&self) -> Option<Monotonic> {
-        self.silent_since
-            .filter(|_| self.session.can_probe())
-            .map(|since| since + self.settings.stall_timeout.min(FIRST_QUESTION) / 2)
+        let since = self.silent_since?;
+        if !self.session.can_probe() {
+            return None;
+        }
+        Some(since + self.settings.stall_timeout.min(FIRST_QUESTION) / 2)
     }
 
     /// Looks for a leader until one has confirmed its leadership.
@@ -410,11 +434,15 @@ impl Pipeline {
     }
 
     fn fail_requests(&mut self, error: &Error, fails: fn(&Pending) -> bool) {
-        let failed: Vec<_> = self.pending.iter().filter(|(_, it)| fails(it)).map(|(id, _)| *id).collect();
-        for id in failed {
-            let may_have_happened = self.pending.get(&id).is_some_and(Pending::may_have_happened);
-            let error = error.clone();
-            self.finish(id, Err(if may_have_happened { error.into_ambiguous() } else { error }));
+        let mut failed = Vec::new();
+        for (&id, pending) in &self.pending {
+            if fails(pending) {
+                let error = error.clone();
+                failed.push((id, if pending.may_have_happened() { error.into_ambiguous() } else { error }));
+            }
+        }
+        for (id, error) in failed {
+            self.finish(id, Err(error));
         }
     }
 
@@ -436,21 +464,28 @@ impl Pipeline {
         if self.probes_at().is_some_and(|at| at <= now) {
             self.session.keep_alive_now(now);
         }
-        // Abandoned requests must not look like work.
-        while let Some(id) = self.writes.first().map(|write| write.id())
-            && self.pending.get(&id).is_none_or(|pending| self.is_too_late(pending, now))
-        {
+        self.prune_queues(now);
+    }
+
+    /// Removes the finished requests at the front of the queues, which must not look like work. Also fails the writes there that
+    /// can no longer succeed.
+    fn prune_queues(&mut self, now: Monotonic) {
+        while let Some(first) = self.writes.first() {
+            let id = first.id();
+            if let Some(pending) = self.pending.get(&id)
+                && !self.is_too_late(pending, now)
+            {
+                break;
+            }
             self.writes.pop_first();
             if let Some(pending) = self.pending.get_mut(&id) {
-                let overloaded = || {
-                    Reason::TooManyRequests
-                        .error("the partition is overloaded: write less, or try again later")
-                };
-                pending.problem.get_or_insert_with(|| overloaded().into());
+                pending.problem.get_or_insert_with(overloaded);
+                self.time_out(id);
             }
-            self.time_out(id);
         }
-        while self.reads.front().is_some_and(|id| !self.pending.contains_key(id)) {
+        while let Some(id) = self.reads.front()
+            && !self.pending.contains_key(id)
+        {
             self.reads.pop_front();
         }
     }
@@ -468,18 +503,23 @@ impl Pipeline {
         times.into_iter().flatten().min()
     }
 
-    /// Without a request in flight, nothing would correct the estimate.
+    /// Whether a queued write would probably get its reply after its deadline.
     fn is_too_late(&self, write: &Pending, now: Monotonic) -> bool {
-        !self.in_flight.is_empty()
-            && write.deadline.is_some_and(|it| self.backlog.is_too_late(write.since, it, now))
+        // Without a request in flight, nothing would correct the estimate.
+        if self.in_flight.is_empty() {
+            return false;
+        }
+        let Some(deadline) = write.deadline else { return false };
+        self.backlog.is_too_late(write.since, deadline, now)
     }
 
     fn time_out(&mut self, id: RequestId) {
         let Some(pending) = self.pending.get(&id) else { return };
-        // A redirect does not explain why the leader cannot be reached.
-        let own = pending.problem.as_ref();
-        let explains = |problem: &&Error| problem.code() != ErrorCode::NotLeader;
-        let problem = own.filter(explains).or(self.problem.as_ref()).or(own);
+        let problem = match &pending.problem {
+            Some(own) if own.code() != ErrorCode::NotLeader => Some(own),
+            // A redirect does not explain why the leader cannot be reached.
+            redirect => self.problem.as_ref().or(redirect.as_ref()),
+        };
         let because = problem.map(|problem| format!(": {problem}")).unwrap_or_default();
         let error = if pending.may_have_happened() {
             let message = format!("no response in time, the write might have been executed{because}");
@@ -497,8 +537,11 @@ impl Pipeline {
     /// Queues a request to be sent.
     fn queue(&mut self, id: RequestId) {
         let Some(pending) = self.pending.get(&id) else { return };
+        debug_assert!(!pending.in_flight, "request {id} is queued while it is in flight");
         match &pending.work {
-            Work::Write { .. } => drop(self.writes.insert(pending.queued_write(id))),
+            Work::Write { .. } => {
+                self.writes.insert(pending.queued_write(id));
+            }
             Work::Read { .. } => self.reads.push_back(id),
         }
     }
@@ -509,14 +552,19 @@ impl Pipeline {
         if let Some(deadline) = pending.deadline {
             self.deadlines.remove(&(deadline, id));
         }
+        debug_assert!(self.deadlines.len() <= self.pending.len(), "a finished request has a deadline");
+        // The next write acknowledges this one, so that the server can forget its result.
         if let Some(write_id) = &pending.write_id
-            && let Some(open) = self.session.open_mut()
-            && open.liveness.session() == write_id.liveness.session()
+            && let Some(open) = self.session.open_as(write_id.session())
         {
             open.settle(write_id.sequence);
         }
         respond(pending.answer, outcome);
     }
+}
+
+fn overloaded() -> Error {
+    Reason::TooManyRequests.error("the partition is overloaded: write less, or try again later").into()
 }
 
 fn session_over() -> Error {

@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering;
 
 use synod_proto::session::v1::reply::Body;
 use synod_proto::session::v1::{Opened, Reply, ServerFrame};
-use synod_proto::types::v1::Error as WireError;
+use synod_proto::types::v1::{Error as WireError, LeaderHint};
 use synod_types::{ErrorCode, Monotonic, Position, SessionId};
 
 use super::session::{Open, Session};
-use super::{Answer, InFlight, Pipeline, Redirect, RequestId, SessionScope, Tag, Work, session_over};
+use super::{Answer, InFlight, Pipeline, RequestId, SessionScope, Tag, Work, WriteId, session_over};
 use crate::error::Error;
 
 impl Pipeline {
@@ -21,14 +21,17 @@ impl Pipeline {
             self.watches.delivered(delivery);
         }
         self.end_silence(now);
-        self.silent_since = (!self.in_flight.is_empty()).then_some(now);
+        if !self.in_flight.is_empty() {
+            self.silent_since = Some(now);
+        }
     }
 
     fn reply(&mut self, now: Monotonic, reply: Reply) {
         let Reply { tag, index, body } = reply;
+        // Before the caller gets the reply, so that its next read on any stream cannot return an older state.
         self.seen.fetch_max(index, Ordering::AcqRel);
         let is_pushed_back =
-            matches!(&body, Some(Body::Error(it)) if it.code == ErrorCode::ResourceExhausted.number());
+            matches!(&body, Some(Body::Error(error)) if error.code == ErrorCode::ResourceExhausted.number());
         self.backlog.answered(tag, now, is_pushed_back);
         match self.in_flight.remove(&tag) {
             Some(InFlight::Request(id)) => self.request_answered(now, id, index, body),
@@ -46,13 +49,16 @@ impl Pipeline {
     }
 
     fn request_answered(&mut self, now: Monotonic, id: RequestId, index: u64, body: Option<Body>) {
+        // The request might have timed out, or its caller has stopped waiting.
         let Some(pending) = self.pending.get_mut(&id) else { return };
+        debug_assert!(pending.in_flight, "request {id} has a reply, but is queued");
         pending.in_flight = false;
         match body {
             Some(Body::Result(result)) => {
                 self.problem = None;
                 let liveness = pending.write_id.as_ref().map(|write_id| write_id.liveness.clone());
-                if let Some(open) = self.session.open_mut().filter(|_| liveness.is_some()) {
+                let is_write = liveness.is_some();
+                if is_write && let Some(open) = self.session.open_mut() {
                     open.executed();
                 }
                 self.finish(id, Ok(Answer { result, index, liveness }));
@@ -62,6 +68,7 @@ impl Pipeline {
         }
     }
 
+    /// Sends a request again if its error can pass, and otherwise gives the error to the caller.
     fn request_failed(&mut self, now: Monotonic, id: RequestId, error: WireError) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         let code = ErrorCode::from_number(error.code);
@@ -76,7 +83,7 @@ impl Pipeline {
                 self.redirected(leader);
             }
             ErrorCode::SessionNotFound if is_write => {
-                let session = pending.write_id.as_ref().map(|write_id| write_id.liveness.session());
+                let session = pending.write_id.as_ref().map(WriteId::session);
                 // In the queue, it is handled together with the other writes of that session.
                 self.queue(id);
                 if let Some(session) = session {
@@ -85,13 +92,13 @@ impl Pipeline {
                 self.fail_if_session_over(id);
             }
             ErrorCode::Unavailable => {
+                // A leader that has lost its leadership does not know whether its successor commits the write.
                 pending.uncertain |= is_write && error.may_have_happened();
                 self.try_later(now, id, error);
             }
             ErrorCode::ResourceExhausted if !is_final => {
                 if let Some(write_id) = &pending.write_id
-                    && let Some(open) = self.session.open_mut()
-                    && open.liveness.session() == write_id.liveness.session()
+                    && let Some(open) = self.session.open_as(write_id.session())
                 {
                     // The session decides when to send it again: possibly as soon as another write is answered.
                     open.overloaded(now, write_id.sequence, pending.acknowledged, &mut self.backoff);
@@ -117,9 +124,12 @@ impl Pipeline {
         self.later.insert((now + wait, id));
     }
 
-    fn redirected(&mut self, leader: Option<synod_proto::types::v1::LeaderHint>) {
+    fn redirected(&mut self, leader: Option<LeaderHint>) {
         let redirect = self.redirect.get_or_insert_default();
-        *redirect = Redirect { leader: leader.or(redirect.leader.take()) };
+        // Of several replies, one that names no leader must not erase the hint of another.
+        if leader.is_some() {
+            redirect.leader = leader;
+        }
     }
 
     fn open_answered(&mut self, now: Monotonic, sent_at: Monotonic, body: Option<Body>) {
@@ -165,7 +175,7 @@ impl Pipeline {
         body: Option<Body>,
     ) {
         // Responses arrive in any order. One about an earlier session must not change the current one.
-        let Some(open) = self.session.open_mut().filter(|open| open.liveness.session() == session) else {
+        let Some(open) = self.session.open_as(session) else {
             return;
         };
         match body {
@@ -212,7 +222,8 @@ impl Pipeline {
                 self.redirected(error.leader);
             }
             _ => {
-                (self.is_searching, self.has_asked) = (false, false);
+                self.is_searching = false;
+                self.has_asked = false;
                 self.watches.leader_found();
             }
         }
@@ -230,15 +241,14 @@ impl Pipeline {
 
     /// A session has ended. Handles the queued writes that were sent under it. The server will answer those in flight.
     fn session_ended(&mut self, now: Monotonic, session: SessionId) {
-        if let Some(open) = self.session.open()
-            && open.liveness.session() == session
-        {
+        if let Some(open) = self.session.open_as(session) {
             tracing::debug!(%session, "session is over");
             open.liveness.end();
             self.session = Session::None { retry_at: now };
         }
         let queued = self.pending.iter().filter(|(_, pending)| !pending.in_flight);
-        for id in queued.map(|(id, _)| *id).collect::<Vec<_>>() {
+        let queued: Vec<RequestId> = queued.map(|(id, _)| *id).collect();
+        for id in queued {
             self.fail_if_session_over(id);
         }
     }
@@ -246,13 +256,12 @@ impl Pipeline {
     /// Fails a queued write that was sent under, or requires, a session that has ended. If the write was certainly not
     /// executed and can use any session, it is treated as if it had never been sent.
     pub(super) fn fail_if_session_over(&mut self, id: RequestId) {
-        let current = self.session.open().map(|open| open.liveness.session());
+        let current = self.session.id();
         let Some(pending) = self.pending.get_mut(&id) else { return };
+        debug_assert!(!pending.in_flight, "only the server knows the outcome of request {id}");
         let Work::Write { scope, .. } = pending.work else { return };
-        let is_other = |session: SessionId| Some(session) != current;
-        let was_sent_under_other =
-            pending.write_id.as_ref().is_some_and(|write_id| is_other(write_id.liveness.session()));
-        let is_for_other = matches!(scope, SessionScope::Only(session) if is_other(session));
+        let was_sent_under_other = matches!(&pending.write_id, Some(sent) if Some(sent.session()) != current);
+        let is_for_other = matches!(scope, SessionScope::Only(session) if Some(session) != current);
         if !was_sent_under_other && !is_for_other {
             return;
         }
@@ -262,6 +271,7 @@ impl Pipeline {
         } else if is_for_other {
             self.finish(id, Err(session_over()));
         } else {
+            // Its place in the queue depends on its identity. A write that waits in `later` has no place yet.
             let was_queued = self.writes.remove(&pending.queued_write(id));
             pending.write_id = None;
             if was_queued {

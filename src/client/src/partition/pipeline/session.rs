@@ -39,6 +39,7 @@ impl Default for Session {
 pub(super) struct Open {
     pub(super) liveness: Arc<SessionLiveness>,
     last_sequence: u64,
+    /// The sequence numbers of the pending writes.
     unanswered: BTreeSet<u64>,
     /// Maximum distance of a write from the acknowledged sequence number.
     window: u64,
@@ -78,6 +79,7 @@ impl Open {
 
     /// Assigns the next sequence number.
     pub(super) fn next_write_id(&mut self) -> WriteId {
+        debug_assert!(self.has_room_for(self.next_sequence()), "a new write is outside of the window");
         self.last_sequence = self.next_sequence();
         self.unanswered.insert(self.last_sequence);
         WriteId { liveness: self.liveness.clone(), sequence: self.last_sequence }
@@ -90,7 +92,10 @@ impl Open {
 
     /// All writes up to this sequence number are settled.
     pub(super) fn floor(&self) -> u64 {
-        self.unanswered.first().map_or(self.last_sequence, |first| first - 1)
+        match self.unanswered.first() {
+            Some(first) => first - 1,
+            None => self.last_sequence,
+        }
     }
 
     /// The sequence number of the next new write.
@@ -100,6 +105,7 @@ impl Open {
 
     /// Whether a write with this sequence number can be sent. The one that follows the acknowledged ones always can.
     pub(super) fn has_room_for(&self, sequence: u64) -> bool {
+        debug_assert!((1..=AHEAD_MAX).contains(&self.window), "the window is {}", self.window);
         sequence.saturating_sub(self.floor()) <= self.window
     }
 
@@ -125,8 +131,10 @@ impl Open {
         if acknowledged < floor || self.is_paused(now) {
             return;
         }
-        let last = self.pause.as_ref().filter(|pause| pause.floor == floor);
-        let earlier = last.map_or(0, |pause| pause.earlier.saturating_add(1));
+        let earlier = match &self.pause {
+            Some(last) if last.floor == floor => last.earlier.saturating_add(1),
+            _ => 0,
+        };
         self.pause = Some(Pause { until: now + backoff.after(earlier), floor, earlier });
     }
 
@@ -186,6 +194,16 @@ impl Session {
         }
     }
 
+    /// The ID of the open session.
+    pub(super) fn id(&self) -> Option<SessionId> {
+        Some(self.open()?.liveness.session())
+    }
+
+    /// The open session, if it has this ID. Replies and writes can belong to an earlier one.
+    pub(super) fn open_as(&mut self, id: SessionId) -> Option<&mut Open> {
+        self.open_mut().filter(|open| open.liveness.session() == id)
+    }
+
     /// The stream was lost. The server might not have received the requests on it.
     pub(super) fn disconnected(&mut self) {
         match self {
@@ -221,9 +239,10 @@ impl Session {
     }
 
     /// Whether a session request is due now.
-    pub(super) fn has_request(&self, now: Monotonic, is_wanted: bool, is_to_end: bool) -> bool {
+    pub(super) fn has_request(&self, now: Monotonic, is_wanted: bool, wants_to_end: bool) -> bool {
         let is_due = self.deadline(is_wanted).is_some_and(|at| at <= now);
-        is_due || is_to_end && self.open().is_some_and(|open| !open.close_in_flight)
+        let must_close = wants_to_end && matches!(self, Self::Open(open) if !open.close_in_flight);
+        is_due || must_close
     }
 
     /// The next session request: open, keep-alive or close.
@@ -231,10 +250,10 @@ impl Session {
         &mut self,
         now: Monotonic,
         is_wanted: bool,
-        is_to_end: bool,
+        wants_to_end: bool,
         settings: &Settings,
     ) -> Option<(Body, InFlight)> {
-        if !self.has_request(now, is_wanted, is_to_end) {
+        if !self.has_request(now, is_wanted, wants_to_end) {
             return None;
         }
         match self {
@@ -248,8 +267,9 @@ impl Session {
             Self::Open(open) => {
                 let session = open.liveness.session();
                 let session_id = session.get();
-                if is_to_end {
+                if wants_to_end {
                     open.close_in_flight = true;
+                    // No keep-alive follows the close.
                     open.keep_alive_in_flight = true;
                     return Some((Body::Close(wire::Close { session_id }), InFlight::Close));
                 }
