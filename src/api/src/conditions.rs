@@ -76,6 +76,10 @@ pub mod reasons {
     pub const WAITING_FOR_CANARY: &str = "WaitingForCanary";
     /// The pods keep their image, because the new one would not start, or would lock out callers.
     pub const UPGRADE_HELD: &str = "UpgradeHeld";
+    /// Some members are too old for a rolling update to the new image. The message has the next step.
+    pub const VERSION_TOO_OLD: &str = "VersionTooOld";
+    /// `spec.featureLevel` is below the lowest level at which a partition serves.
+    pub const LEVEL_NOT_HELD: &str = "LevelNotHeld";
     /// The new version admits fewer callers, and the operator cannot see whether the group has such callers.
     pub const ACCESS_CHANGES: &str = "AccessChanges";
     /// Some members do not respond.
@@ -170,8 +174,6 @@ pub mod reasons {
     pub const STALE_CACHE: &str = "StaleCache";
     /// `spec.storage.storageClassName` names no class that is known to exist, so no volume is replaced.
     pub const UNKNOWN_STORAGE_CLASS: &str = "UnknownStorageClass";
-    /// Some replicas run a release without certificates for single clients, and without revocations.
-    pub const EARLIER_RELEASE: &str = "EarlierRelease";
     /// The operator is issuing the certificate of a client.
     pub const ISSUING: &str = "Issuing";
     /// A Secret of another owner has the name.

@@ -9,7 +9,7 @@ pub const NAME: &str = "app.kubernetes.io/name";
 /// The instance of the application: the name of the group.
 pub const INSTANCE: &str = "app.kubernetes.io/instance";
 /// The tool that manages the object: `synod-operator`.
-pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// The group that an object belongs to.
 pub const GROUP: &str = "synod.dev/group";
 /// The partition that an object belongs to.
@@ -34,6 +34,10 @@ pub const CLAIM_UID: &str = "synod.dev/claim-uid";
 
 /// Annotation of a group: the version for which its callers are prepared.
 pub const ACCEPT_UPGRADE: &str = "synod.dev/accept-upgrade";
+
+/// Annotation of a group whose members are too old for a rolling update. With the value `true`, the StatefulSets get the new image, and
+/// the user then deletes all pods at once.
+pub const RESTART_ALL: &str = "synod.dev/restart-all";
 
 /// Annotation of a Secret: the name of the GroupClient whose credentials it has.
 pub const CLIENT: &str = "synod.dev/client";

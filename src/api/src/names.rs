@@ -17,21 +17,21 @@
 //! - The objects of two groups in a namespace never have the same name. Therefore group names must not end in
 //!   `-p<digits>` or `-p<digits>-peers`.
 //! - The longest StatefulSet name leaves 11 characters for the suffix that Kubernetes appends in a label of at most 63
-//!   characters. Therefore a group name has at most [`GROUP_NAME_MAX`] characters.
+//!   characters. Therefore a group name has at most 40 characters.
 
 use synod_types::PartitionId;
 
 /// Maximum length of a group name, in characters.
-pub const GROUP_NAME_MAX: usize = 40;
+pub(crate) const GROUP_NAME_MAX: usize = 40;
 
 /// Maximum length of an application or primitive name, in bytes.
-pub const PRIMITIVE_NAME_BYTES_MAX: u32 = 255;
+pub(crate) const PRIMITIVE_NAME_BYTES_MAX: u32 = 255;
 
 /// Regular expression for group names: valid names for a Service, which start with a letter (RFC 1035).
-pub const GROUP_NAME_PATTERN: &str = "^[a-z]([a-z0-9-]*[a-z0-9])?$";
+pub(crate) const GROUP_NAME_PATTERN: &str = "^[a-z]([a-z0-9-]*[a-z0-9])?$";
 
 /// Regular expression for names that are reserved for partitions.
-pub const PARTITION_NAME_PATTERN: &str = "-p[0-9]+(-peers)?$";
+pub(crate) const PARTITION_NAME_PATTERN: &str = "-p[0-9]+(-peers)?$";
 
 /// The field manager of objects that the operator writes for a `PartitionGroup`.
 pub const PARTITION_GROUP_FIELD_MANAGER: &str = "synod-partition-group";

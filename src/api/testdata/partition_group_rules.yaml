@@ -366,16 +366,6 @@
       path: spec.etcd.access
       message: "client certificates need TLS, and the group has none: use Open, or set tlsSecretName"
 
-- rule: revisions by the clock need feature level 4
-  accepts:
-    - {spec: {partitions: 1, etcd: {revisionsByClock: true}}}
-    - {spec: {partitions: 1, etcd: {revisionsByClock: true}, featureLevel: 4}}
-    - {spec: {partitions: 1, etcd: {awaitImport: true}, featureLevel: 3}}
-  rejects:
-    - spec: {partitions: 1, etcd: {revisionsByClock: true}, featureLevel: 3}
-      path: spec.etcd.revisionsByClock
-      message: "this field needs feature level 4: remove it, or raise featureLevel"
-
 - rule: secretName is set if and only if the type is Secret
   accepts:
     - {spec: {partitions: 1, security: {tls: {type: Operator}}}}

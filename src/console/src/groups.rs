@@ -19,8 +19,9 @@ use crate::viewer::Viewer;
 const PAGE: usize = 50;
 
 /// Conditions that are a problem when they are true, and when they are false. The most severe one is first.
-const PROBLEMS: [(&str, &str); 8] = [
+const PROBLEMS: [(&str, &str); 9] = [
     (conditions::QUORUM_LOST, "True"),
+    (conditions::UPGRADE_WARNING, "True"),
     (conditions::SPEC_REJECTED, "True"),
     (conditions::DEGRADED, "True"),
     (conditions::READY, "False"),
@@ -69,6 +70,8 @@ fn problems(status: &PartitionGroupStatus) -> Vec<Problem<'_>> {
         let reason = &found.filter(|it| it.status == bad || OF_COPIES.contains(&it.reason.as_str()))?.reason;
         let health = match condition {
             conditions::QUORUM_LOST => Health::Unavailable,
+            // Most groups have this notice during an upgrade, and need no action.
+            conditions::UPGRADE_WARNING if reason == reasons::ACCESS_CHANGES => return None,
             _ if CHANGES.contains(&reason.as_str()) => Health::Changing,
             _ => Health::Warning,
         };

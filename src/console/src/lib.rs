@@ -36,12 +36,12 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use synod_controller::service::Access;
+use synod_controller::service::{Access, ControllerService, Directory, first_parts};
 use synod_proto::controller::v1::controller_client::ControllerClient;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 
-pub use source::{Source, new_console};
+pub use source::Source;
 
 /// The standard port of the console.
 pub const PORT: u16 = 5_676;
@@ -58,6 +58,22 @@ pub struct Console {
 }
 
 impl Console {
+    /// Creates the console. `access` must be that of the controller service.
+    pub fn new<D: Directory>(directory: Arc<D>, access: Access, source: impl Source) -> Self {
+        let service = ControllerService::server(directory.clone(), access.clone());
+        Self {
+            access,
+            source: Arc::new(source),
+            controller: ControllerClient::new(Routes::new(service)),
+            list_primitives: Box::new(move |group, application, max| {
+                let directory = directory.clone();
+                async move { first_parts(&*directory, &group, &application, max).await }.boxed()
+            }),
+            nodes: reads::Nodes::new(),
+            histories: metrics::Histories::default(),
+        }
+    }
+
     /// Serves HTTP until the future is dropped.
     pub fn serve(self, listener: TcpListener) -> BoxFuture<'static, Infallible> {
         server::serve(Arc::new(self), listener).boxed()

@@ -291,23 +291,6 @@ inTab("job with markup stays text and fits a small screen", async (page) => {
   await check();
 });
 
-inTab("jobs of an older node are listed as far as it can", async (page) => {
-  await dev.run("queue push older now");
-  await dev.run("queue push older later --delay 3h");
-  await page.route(/read\/queue-message/, async (route) => {
-    if (/[?&](state|id)=/.test(route.request().url()))
-      return route.fulfill({ status: 501, json: { error: { code: "NOT_SUPPORTED", message: "unknown field" } } });
-    const real = await (await route.fetch()).text();
-    return route.fulfill({ contentType: "application/json", body: real.replace(/"(record|ageMs)":/g, '"unknown":') });
-  });
-  await open(page, "queue", "older");
-  await shows(page, "Ready", "now–0");
-  await shows(page, "Delayed", "A node is too old");
-  await page.getByLabel("Message ID").fill("any");
-  await page.locator(".region", { hasText: "All messagesA node is too old" }).waitFor();
-  await page.unrouteAll({ behavior: "wait" });
-});
-
 inTab("jobs of a consumer show their state, worker and error", async (page) => {
   for (const subject of ["eu", "us", "asia"]) await dev.run(`stream publish parcels parcels.${subject} box`);
   await dev.run("stream create-consumer parcels labels --max-pending 2");

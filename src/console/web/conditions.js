@@ -49,6 +49,7 @@ const REMEDIES = {
   UploadFailed:
     "Check the destination in spec.backup, its credentials and its key. New writes are not in the backup yet.",
   VerificationFailed: "Do not rely on this backup. Fix the cause in the message, create a new backup, and verify it.",
+  VersionTooOld: "Upgrade the group to 0.1.3 first, or restart all its pods at once. The message has the steps.",
   VolumesKept:
     "To bring the data back, create the group again with the values in the message. To start empty, use another name.",
   VolumesDeleted: "Keep the pod until the data is safe, and follow the message.",

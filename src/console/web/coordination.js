@@ -25,7 +25,7 @@ function modeOf({ mode }) {
 }
 
 /**
- * @param {string | undefined} milliseconds Unknown before feature level 3.
+ * @param {string | undefined} milliseconds Old data lacks it.
  * @returns {string}
  */
 function age(milliseconds) {

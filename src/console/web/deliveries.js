@@ -1,7 +1,7 @@
 // What queues and consumers both show of a message: its state, times, deliveries and failure.
 
 import { ApiError } from "./api.js";
-import { badge, h, note } from "./dom.js";
+import { badge, h } from "./dom.js";
 import { count, duration, moment, words } from "./format.js";
 import { opener, short, whole } from "./values.js";
 
@@ -61,7 +61,7 @@ export function errorOf(text) {
 }
 
 /**
- * @param {Failure | undefined} failure Unknown before feature level 3.
+ * @param {Failure | undefined} failure Old data lacks it.
  * @returns {Content}
  */
 export function causeOf(failure) {
@@ -75,7 +75,6 @@ export function causeOf(failure) {
  */
 export function explained(error) {
   if (!(error instanceof ApiError)) throw error;
-  if (error.code === "NOT_SUPPORTED") return note("A node is too old to show this. Update the group.");
   if (["INVALID", "NOT_FOUND"].includes(error.code)) return h("p", { class: "problem" }, error.message);
   throw error;
 }

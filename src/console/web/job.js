@@ -25,7 +25,7 @@ import { short, value, whole } from "./values.js";
  * @property {string} deadLetterId
  * @property {string} state
  * @property {string} worker
- * @property {JobRecord} [record] Older nodes return none.
+ * @property {JobRecord} [record]
  * @property {Failure} [failure]
  * @property {string} [ttlLeftMs]
  * @property {string} [ageMs]

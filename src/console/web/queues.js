@@ -18,7 +18,7 @@ import { short, value } from "./values.js";
  * @typedef {object} State
  * @property {string} title
  * @property {(lengths: Lengths) => number} length
- * @property {import("./api.js").Query} query Without `state` where possible, because older nodes reject it.
+ * @property {import("./api.js").Query} query
  * @property {Record<string, (job: Job) => Content>} columns In addition to those of all states.
  * @property {boolean} [hasFailed]
  * @property {(lengths: Lengths) => string | false} [remark]

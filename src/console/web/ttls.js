@@ -1,6 +1,5 @@
 // How long keys have left to live.
 
-import { ApiError } from "./api.js";
 import { duration } from "./format.js";
 
 /** The keys of one request have about this size in its address. */
@@ -25,15 +24,9 @@ export async function ttlsOf(read, query, keys) {
     requests.at(-1)?.push(key);
     bytes += size;
   }
-  try {
-    /** @type {{ttls: {key: string, leftMs: string}[]}[]} */
-    const found = await Promise.all(requests.map((some) => read("ttl", { ...query, keys: JSON.stringify(some) })));
-    return new Map(found.flatMap(({ ttls }) => ttls).map(({ key, leftMs }) => [key, duration(Number(leftMs) / 1000)]));
-  } catch (error) {
-    // The node is too old to tell.
-    if (error instanceof ApiError && error.code === "NOT_SUPPORTED") return new Map();
-    throw error;
-  }
+  /** @type {{ttls: {key: string, leftMs: string}[]}[]} */
+  const found = await Promise.all(requests.map((some) => read("ttl", { ...query, keys: JSON.stringify(some) })));
+  return new Map(found.flatMap(({ ttls }) => ttls).map(({ key, leftMs }) => [key, duration(Number(leftMs) / 1000)]));
 }
 
 /**

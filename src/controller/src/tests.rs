@@ -16,14 +16,14 @@ use synod_proto::controller::v1::{
     CreatePrimitiveRequest, DeletePrimitiveRequest, GetPrimitiveRequest, ListPrimitivesRequest,
 };
 use synod_proto::types::v1 as wire;
-use synod_types::{Error, ErrorCode, FeatureLevel, Limits, PartitionId, slot_count};
+use synod_types::{Error, ErrorCode, Limits, PartitionId, slot_count};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_stream::wrappers::TcpListenerStream;
 
 use crate::membership::{
     AdminChannel, BootstrapConfiguration, Node, Nodes, Observation, Replica, Step, can_decommission,
-    carry_out, plan_up_to,
+    carry_out, plan,
 };
 use crate::service::{Access, Catalog, ControllerService, Directory, GroupView, Groups, PartitionView};
 
@@ -42,7 +42,6 @@ struct Cluster {
     catalog: Catalog,
     partitions: u32,
     limits: Limits,
-    feature_level: Option<FeatureLevel>,
 }
 
 impl Cluster {
@@ -58,7 +57,6 @@ impl Cluster {
             catalog: Catalog::new(0),
             partitions,
             limits: Limits::default(),
-            feature_level: None,
         }
     }
 
@@ -105,7 +103,7 @@ impl Cluster {
         let (nodes, observations) = self.observe().await;
         let mut steps = Vec::new();
         for (id, observation) in (0..).zip(&observations) {
-            let mut step = plan_up_to(observation, self.bootstrap_configuration.get(&id), self.feature_level);
+            let mut step = plan(observation, self.bootstrap_configuration.get(&id));
             if let Step::Bootstrap { initial_members } = step {
                 let bootstrap_configuration = BootstrapConfiguration::new(
                     initial_members,
@@ -118,7 +116,7 @@ impl Cluster {
                     None,
                     "a partition must be bootstrapped only once"
                 );
-                step = plan_up_to(observation, self.bootstrap_configuration.get(&id), self.feature_level);
+                step = plan(observation, self.bootstrap_configuration.get(&id));
             }
             if let Step::Act { action, .. } = &step {
                 // An error is visible in the next observation, which is planned again.

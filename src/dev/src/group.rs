@@ -496,8 +496,9 @@ mod tests {
 
     #[test]
     fn new_partition_is_not_ready_before_it_has_its_feature_level() {
-        assert!(!is_ready_at(FeatureLevel::FIRST, "partitions: 1"));
+        assert!(!is_ready_at(FeatureLevel::OLDEST_SERVED, "partitions: 1"));
         assert!(is_ready_at(FeatureLevel::LATEST, "partitions: 1"));
-        assert!(is_ready_at(FeatureLevel::FIRST, "{partitions: 1, featureLevel: 1}"));
+        assert!(is_ready_at(FeatureLevel::OLDEST_SERVED, "{partitions: 1, featureLevel: 5}"));
+        assert!(!is_ready_at(FeatureLevel::FIRST, "{partitions: 1, featureLevel: 1}"));
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synod_controller::membership::{Action, Observation, Step};
 use synod_proto::controller::v1::Group;
-use synod_types::{Error, PartitionId, REDUCE_STATE, StatePressure};
+use synod_types::{Error, FeatureLevel, PartitionId, REDUCE_STATE, StatePressure};
 use tokio::time::Instant;
 
 use super::console;
@@ -83,7 +83,9 @@ impl Notices {
         let levels =
             observations.flat_map(Observation::running).map(|(_, running)| running.feature_level.get());
         let Some((wanted, level)) = wanted.zip(levels.max()) else { return };
-        if level > wanted && !std::mem::replace(&mut self.level_printed, true) {
+        if FeatureLevel(level) > FeatureLevel(wanted).max(FeatureLevel::OLDEST_SERVED)
+            && !std::mem::replace(&mut self.level_printed, true)
+        {
             console::warn(format_args!(
                 "warning: group {label} has spec.featureLevel {wanted}, but is already at level {level}, and a level is \
                  never lowered: set it to {level}, or use another directory with --data-dir"

@@ -74,8 +74,6 @@ pub struct Arguments {
 enum PortChoice {
     /// The ports in the table below
     Standard,
-    /// Deprecated name of `standard`
-    Usual,
     /// Free ports, which the group then keeps
     Auto,
 }
@@ -152,7 +150,7 @@ impl Settings {
             synod_node::check_tls_dir(dir).map_err(|error| anyhow::anyhow!("{error}"))?;
         }
         let chosen = ports.map(|choice| match choice {
-            PortChoice::Standard | PortChoice::Usual => Scheme::Standard,
+            PortChoice::Standard => Scheme::Standard,
             PortChoice::Auto => Scheme::Auto,
         });
         let data_dir = std::path::absolute(&data_dir)

@@ -14,7 +14,7 @@ use synod_api::v1alpha1::{
     BackupStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase, PartitionStatus, RestoreStatus,
     RestoredFrom, SetsStatus,
 };
-use synod_console::{Source, new_console};
+use synod_console::{Console, Source};
 use synod_controller::decide::usage::Usage;
 use synod_controller::membership::{Observation, Replica, Step, has_quorum};
 use synod_controller::service::{Access, GroupKey, PartitionView};
@@ -48,7 +48,7 @@ pub(crate) async fn start(directory: &Arc<LocalDirectory>) -> Option<String> {
         ));
     }
     let source = LocalGroups(directory.clone());
-    tokio::spawn(new_console(directory.clone(), Access::open(), source).serve(listener));
+    tokio::spawn(Console::new(directory.clone(), Access::open(), source).serve(listener));
     Some(settings.address(port))
 }
 

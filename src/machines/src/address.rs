@@ -46,7 +46,7 @@ impl Address {
     }
 
     /// The port for metrics and health checks.
-    pub const fn metrics_port(&self) -> u16 {
+    pub(crate) const fn metrics_port(&self) -> u16 {
         self.shifted(METRICS)
     }
 

@@ -31,7 +31,7 @@ impl Paths for GroupFile {
 
 impl GroupFile {
     /// The options of `synod node` for `backup` and `bootstrap`, each as `--name=value`.
-    pub fn backup_options(&self) -> Vec<String> {
+    pub(crate) fn backup_options(&self) -> Vec<String> {
         let id = self.backup_id.as_deref().unwrap_or_default();
         let all = variables::of_node(&self.spec, id, self);
         let option = |name: &str| name.trim_start_matches("SYNOD_").to_lowercase().replace('_', "-");

@@ -40,7 +40,7 @@ const NO_IDENTITY: &str = "only pods have a workload identity: use secretName";
 /// The paths in the spec of a PartitionGroup that have no effect here, each with the reason.
 const REJECTED: [(&str, &str); 18] = [
     ("replicas", "each node has a replica: list the nodes in `nodes`"),
-    ("durability", "the field is deprecated and has no effect: remove it"),
+    ("durability", "the field has no effect: remove it"),
     ("storage", "only Kubernetes has volumes: start each node with --data-dir"),
     ("security", "use the fields tls, access, audit and revoked"),
     ("atomix2019", "start each node with --atomix-2019-listen"),
@@ -438,7 +438,6 @@ mod tests {
             (more("etcd: {tlsSecretName: a}"), "etcd.tlsSecretName: only Kubernetes"),
             (more("etcd: {plainText: true}"), "etcd.plainText: "),
             (more("etcd: {advertiseUrls: [a]}"), "etcd.advertiseUrls: "),
-            (more("etcd: {revisionsByClock: true}\nfeatureLevel: 3"), "etcd.revisionsByClock: "),
             (more(&backup("").replace("id: one,", "")), "backup.id: set it"),
             (more(&backup("").replace("one", "../one")), "backup.id: "),
             (more(&backup("").replace("///a", "///a.synod")), "backup.destination: "),

@@ -38,6 +38,7 @@ impl GroupFile {
         for name in self.issued(Holder::UnscopedClient) {
             found.push((Severity::Warning, self.replacing_unscoped(&name)));
         }
+        found.extend(self.level_warning().map(|warning| (Severity::Warning, warning)));
         // With TLS, no node runs before there are certificates.
         if !self.has_tls || !tls_dirs.is_empty() {
             found.extend(self.notes().into_iter().map(|note| (Severity::Note, note)));

@@ -12,8 +12,6 @@ use crate::init::now_ms;
 use crate::steps::Pace;
 use crate::survey::{Machines, Survey};
 
-const TOO_OLD: &str = "runs an earlier release, which ignores `revoked`: upgrade it";
-
 impl GroupFile {
     /// The entries of `revoked`, except those that it lifts.
     pub fn revocations(&self) -> Vec<Revocation> {
@@ -41,7 +39,7 @@ impl Machines {
     /// If the file lacks a revocation that it does not lift, or if a node rejects the list or cannot store it.
     pub async fn revoke(&mut self, file: &GroupFile, pace: Pace) -> Result<bool, Error> {
         let survey = self.survey().await?;
-        let reported = || survey.revocations.values().flatten();
+        let reported = || survey.revocations.values();
         let wanted = Wanted::new(declared(&file.spec.security.revoked), reported(), now_ms());
         if let Some(problem) = wanted.problem("the field `revoked` of the file") {
             return Err(conflict(problem));
@@ -50,10 +48,7 @@ impl Machines {
         let mut outdated = Vec::new();
         for (name, address) in &file.nodes {
             match survey.revocations.get(name) {
-                Some(Some(own)) if !wanted.is_on_node(own) => outdated.push((name, self.channel(address)?)),
-                Some(None) if !list.entries.is_empty() => {
-                    (pace.report)(&format!("warning: node {name} {TOO_OLD}"))
-                }
+                Some(own) if !wanted.is_on_node(own) => outdated.push((name, self.channel(address)?)),
                 None if list.version > 0 => (pace.report)(&format!(
                     "warning: node {name} does not respond, and gets the revocations when it reaches another node"
                 )),
@@ -86,11 +81,10 @@ impl Machines {
     pub(crate) fn revocation_warning(&self, survey: &Survey, node: &str) -> Option<String> {
         let wanted = self.revoked.as_ref()?;
         match survey.revocations.get(node)? {
-            None => (!wanted.is_empty()).then(|| format!("the node {TOO_OLD}")),
-            Some(RevocationList { entries, .. }) if !have_same_entries(entries, wanted) => {
+            RevocationList { entries, .. } if !have_same_entries(entries, wanted) => {
                 Some("the node has other revocations than the file: run `synod group apply`".to_owned())
             }
-            Some(_) => survey.revoked_by_file.get(node)?.first().map(|entry| {
+            _ => survey.revoked_by_file.get(node)?.first().map(|entry| {
                 format!(
                     "the node also rejects \"{}\", because it has started with another file: restart it with this file, or \
                      correct the file",

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - A node gets these settings only through [`GroupFile::node_options`], and reports that list. So a new one is compared, too.
 //! - A report has digests instead of values, and no path or listen address of one machine.
-//! - A node without a report causes no warning: it is down, of an earlier release, or was not started with a file.
+//! - A node without a report causes no warning: it is down, or was not started with a file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -12,7 +12,8 @@ use std::path::PathBuf;
 use sha2::{Digest as _, Sha256};
 use synod_api::v1alpha1::AccessType;
 use synod_api::{Host, node_options};
-use synod_proto::admin::v1::OptionDigest;
+use synod_proto::admin::v1::{OptionDigest, Phase, Replica, StatusResponse};
+use synod_types::FeatureLevel;
 
 use crate::address::Address;
 use crate::file::GroupFile;
@@ -86,6 +87,11 @@ impl GroupFile {
         options
     }
 
+    /// Set if `featureLevel` is too low to hold its level.
+    pub(crate) fn level_warning(&self) -> Option<String> {
+        self.spec.feature_level_warning().map(|warning| format!("featureLevel: {warning}"))
+    }
+
     /// What the node at an address reports if it has started with this file, in any directory of any machine.
     pub fn option_digests(&self, address: &Address) -> Vec<OptionDigest> {
         let anywhere = Self { dir: PathBuf::new(), ..self.clone() };
@@ -106,13 +112,38 @@ impl Machines {
     pub async fn warnings(&mut self, file: Option<&GroupFile>) -> Vec<String> {
         let listed = self.listed.clone();
         // The command itself reports an invalid certificate, and nodes that do not respond.
-        let mut statuses = self.ask(listed.values()).await.unwrap_or_default().into_iter();
+        let statuses = self.ask(listed.values()).await.unwrap_or_default();
+        let mut found = level_warnings(statuses.iter().flatten(), file);
+        let mut statuses = statuses.into_iter();
         let reports = listed.into_keys().map(|name| {
             let status = statuses.next().and_then(Result::ok).filter(|status| status.node == name);
             (name, status.map(|status| status.option_digests).filter(|options| !options.is_empty()))
         });
-        warnings(&reports.collect(), file, self.tls.is_some())
+        found.extend(warnings(&reports.collect(), file, self.tls.is_some()));
+        found
     }
+}
+
+/// The warnings about nodes and a file that are below the lowest feature level at which a partition serves.
+fn level_warnings<'a>(
+    statuses: impl Iterator<Item = &'a StatusResponse>,
+    file: Option<&GroupFile>,
+) -> Vec<String> {
+    let is_old = |replica: &Replica| {
+        replica.phase() == Phase::Running
+            && FeatureLevel(replica.supported_feature_level) < FeatureLevel::OLDEST_SERVED
+    };
+    let old = statuses.filter(|status| status.replicas.iter().any(is_old));
+    let old: Vec<_> = old.map(|status| status.node.as_str()).collect();
+    let mut warnings = Vec::from_iter(file.and_then(GroupFile::level_warning));
+    if !old.is_empty() {
+        warnings.push(format!(
+            "a leader of this version would stop the nodes with a version before 0.1.3 ({}): upgrade them to 0.1.3 first, or \
+             stop all nodes before you start this version",
+            old.join(", ")
+        ));
+    }
+    warnings
 }
 
 fn warnings(reports: &Reports, file: Option<&GroupFile>, has_tls: bool) -> Vec<String> {
@@ -226,6 +257,21 @@ mod tests {
     }
 
     #[test]
+    fn node_and_file_below_the_oldest_served_level_get_a_warning_with_the_next_step() {
+        let nodes = [("a", Phase::Running, 4), ("b", Phase::Running, 5), ("c", Phase::Uninitialized, 0)];
+        let statuses = nodes.map(|(node, phase, supported_feature_level)| StatusResponse {
+            node: node.to_owned(),
+            replicas: vec![Replica { phase: phase.into(), supported_feature_level, ..Replica::default() }],
+            ..StatusResponse::default()
+        });
+        let found = level_warnings(statuses.iter(), Some(&file("admin", "featureLevel: 4")));
+        assert_eq!(found.len(), 2, "{found:?}");
+        assert!(found[0].starts_with("featureLevel: level 4 cannot be held"), "{found:?}");
+        assert!(found[1].contains("(a): upgrade them to 0.1.3 first"), "{found:?}");
+        assert!(level_warnings(statuses[1..].iter(), Some(&file("admin", "featureLevel: 5"))).is_empty());
+    }
+
+    #[test]
     fn added_changed_and_removed_settings_are_named_as_in_the_file() {
         for (one, other, expected) in [
             ("", "access: Open", "access"),
@@ -262,7 +308,7 @@ mod tests {
             ("", "access: Restricted\naudit: None\nbalanceLeaders: true"),
             (
                 "",
-                "limits: {waiters: 7}\nfeatureLevel: 2\ncertificateHosts: [lb]\nzones: {u: [a], v: [b], w: [c]}",
+                "limits: {waiters: 7}\nfeatureLevel: 5\ncertificateHosts: [lb]\nzones: {u: [a], v: [b], w: [c]}",
             ),
         ] {
             assert_eq!(warned([Some(running); 3], Some(declared)), [""; 0], "{running} {declared}");

@@ -92,8 +92,8 @@ pub(crate) struct Survey {
     pub(crate) expiries: BTreeMap<String, u64>,
     /// Why a listed node cannot load its changed TLS files.
     pub(crate) tls_problems: BTreeMap<String, String>,
-    /// The list of each listed node that responds. `None` for an earlier release.
-    pub(crate) revocations: BTreeMap<String, Option<RevocationList>>,
+    /// The list of each listed node that responds.
+    pub(crate) revocations: BTreeMap<String, RevocationList>,
     /// The entries that a listed node applies only because of the file with which it has started.
     pub(crate) revoked_by_file: BTreeMap<String, Vec<Revocation>>,
     /// The index of the state of each member on a listed node.
@@ -339,7 +339,7 @@ impl Machines {
                     survey.expiries.extend(expiry.map(|ms| (name.clone(), ms)));
                     let problem = Some(&status.tls_problem).filter(|problem| !problem.is_empty());
                     survey.tls_problems.extend(problem.map(|problem| (name.clone(), problem.clone())));
-                    survey.revocations.insert(name.clone(), status.revocations.clone());
+                    survey.revocations.insert(name.clone(), status.revocations.clone().unwrap_or_default());
                     survey.revoked_by_file.insert(name.clone(), status.revoked_by_file.clone());
                     survey.indexes.extend(hosted.map(|replica| (MemberId(replica.member_id), replica.index)));
                 }

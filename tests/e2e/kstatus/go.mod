@@ -1,3 +1,4 @@
+// apimachinery has the version that cli-utils requires, which must match its k8s.io/api.
 module synod.dev/kstatus
 
 go 1.27.0

@@ -21,7 +21,7 @@ const KEYS: usize = 10;
 /// commands that hold and raise the level run without an effect.
 const RELEASED: &str = "released";
 const OLD_LEVEL: u32 = 5;
-const NEW_LEVEL: u32 = 5;
+const NEW_LEVEL: u32 = 6;
 
 /// Gives the cluster the image of the release. Returns the directory with its program, its chart and its production page.
 fn load_release(namespace: &Namespace) -> String {

@@ -142,7 +142,6 @@ fn group_that_is_paused_while_it_resumes_becomes_ready() {
 #[test]
 fn hibernation_names_the_misspelled_class_that_it_waits_for() {
     let cluster = TestCluster::start();
-    cluster.simulation.members.set_feature_level(4);
     cluster.create_group_with(json!({"storage": {"storageClassName": "slow", "whenScaled": "Delete"}}));
     cluster.wait_until_healthy(3);
     crate::obstacles::limit(&cluster, "persistentvolumeclaims", 3);

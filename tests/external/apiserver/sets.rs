@@ -23,7 +23,6 @@ fn set_advised_memory(cluster: &TestCluster) {
 #[test]
 fn bug_group_reconciles_during_a_move_and_is_ready_only_after_its_pods_have_left_their_sets() {
     let cluster = TestCluster::start();
-    cluster.simulation.members.set_feature_level(4);
     cluster.create_group_with(json!({"partitions": 2, "sets": 1}));
     cluster.wait_until_healthy(6);
     cluster.patch_group(json!({"spec": {"sets": null, "atomix2019": {}}}));
@@ -119,7 +118,6 @@ fn bug_backup_that_does_not_fit_is_restored_only_after_a_fix() {
 #[test]
 fn bug_growth_continues_when_its_limit_is_removed_and_set_again() {
     let cluster = TestCluster::start();
-    cluster.simulation.members.set_feature_level(4);
     cluster.create_group_with(json!({"partitions": 2, "sets": 1, "maxSets": 2}));
     cluster.wait_until_healthy(6);
     cluster.simulation.members.set_state_bytes(900 * MIB);

@@ -41,7 +41,6 @@ fn settings_reach_replicas_services_and_status() {
 #[test]
 fn limit_of_messages_is_that_of_the_spec_and_otherwise_follows_the_volume() {
     let cluster = TestCluster::start();
-    cluster.simulation.members.set_feature_level(3);
     let limit = || cluster.simulation.members.message_limit("default/sample");
     cluster.create_group_with(json!({"limits": {"messageBytes": "5Mi"}}));
     eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));

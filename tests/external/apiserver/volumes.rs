@@ -107,7 +107,6 @@ pub(crate) fn set_class(cluster: &TestCluster, class: &str) {
 #[test]
 fn bug_mistyped_class_is_corrected_in_place_and_a_running_group_moves_to_another() {
     let cluster = TestCluster::start();
-    cluster.simulation.members.set_feature_level(4);
     cluster.create_group_with(json!({"storage": {"storageClassName": "missing"}}));
     set_class(&cluster, "slow");
     cluster.wait_for("Ready", "Reconciled", "");
@@ -171,7 +170,6 @@ fn volumes_grow_by_the_replacements_that_the_status_advises() {
 #[test]
 fn bug_volumes_stay_if_a_quota_denies_the_spare_pods_of_a_misspelled_class() {
     let cluster = TestCluster::start();
-    cluster.simulation.members.set_feature_level(4);
     cluster.create_group_with(json!({"storage": {"storageClassName": "slow", "whenScaled": "Delete"}}));
     cluster.wait_until_healthy(3);
     let claims = cluster.each("persistentvolumeclaims", "/metadata/uid");

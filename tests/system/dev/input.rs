@@ -26,4 +26,5 @@ async fn directory_is_applied_and_everything_ignored_is_reported() {
     let dev = Dev::ready(&data, &[files]).await;
     dev.wait_for_stderr("warning: group default/sample has spec.featureLevel 1, but is already at level")
         .await;
+    dev.wait_for_stderr("spec.featureLevel: level 1 cannot be held").await;
 }

@@ -79,7 +79,7 @@ pub struct EtcdSpec {
 
     /// Whether the revisions of a new keyspace start at a number derived from the time, and not at 1. A group that is created
     /// again then repeats no revision. By default, they do from feature level 6 on, but an import keeps the revisions of its source.
-    /// True also applies to an import, and requires feature level 4. Replicas restart when this changes.
+    /// True also applies to an import. Replicas restart when this changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revisions_by_clock: Option<bool>,
 }

@@ -41,12 +41,3 @@ pub(super) fn certificates_need_tls() -> Rule {
     )
     .field_path(".etcd.access")
 }
-
-pub(super) fn revisions_by_clock_need_their_level() -> Rule {
-    rule(
-        "!has(self.etcd) || !has(self.etcd.revisionsByClock) || !self.etcd.revisionsByClock || !has(self.featureLevel) || \
-         self.featureLevel >= 4",
-        "this field needs feature level 4: remove it, or raise featureLevel",
-    )
-    .field_path(".etcd.revisionsByClock")
-}

@@ -45,7 +45,7 @@ pub struct LimitsSpec {
     #[schemars(range(min = 4_194_304, max = 268_435_456))]
     pub session_result_bytes: Option<u64>,
 
-    /// Deprecated, and has no effect: use `sessionResultBytes`. 16 to 1000000.
+    /// Has no effect: use `sessionResultBytes`. 16 to 1000000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 16, max = 1_000_000))]
     pub session_results: Option<u64>,
@@ -82,7 +82,7 @@ pub struct LimitsSpec {
     pub object_bytes: Option<u64>,
 
     /// Maximum size of the messages of all streams and queues of each partition, in bytes. They are on disk, not in memory.
-    /// 1048576 (1 MiB) to 1099511627776 (1 TiB). Requires feature level 3. Takes precedence over `objectBytes` and
+    /// 1048576 (1 MiB) to 1099511627776 (1 TiB). Takes precedence over `objectBytes` and
     /// `storage.size`, which the limit follows by default.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 1_048_576, max = 1_099_511_627_776_u64))]
@@ -90,7 +90,7 @@ pub struct LimitsSpec {
 
     /// Maximum size of the primitives of each application on each partition, in bytes: in memory and on disk. Beyond it, writes
     /// of that application that add data are rejected; reads and deletes continue. 1048576 (1 MiB) to 1099511627776 (1 TiB).
-    /// Requires feature level 5. Defaults to no limit.
+    /// Defaults to no limit.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 1_048_576, max = 1_099_511_627_776_u64))]
     pub application_bytes: Option<u64>,

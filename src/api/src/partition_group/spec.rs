@@ -133,8 +133,7 @@ const FEATURE_LEVEL_MAX: u32 = 1_000;
     validation = sets_limit_partitions(),
     validation = sets_exclude_atomix_2019(),
     validation = super::rules::max_sets_is_in_range(),
-    validation = super::etcd_rules::certificates_need_tls(),
-    validation = super::etcd_rules::revisions_by_clock_need_their_level()
+    validation = super::etcd_rules::certificates_need_tls()
 )]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -157,7 +156,7 @@ pub struct PartitionGroupSpec {
     #[serde(default)]
     pub protocol: ProtocolSpec,
 
-    /// Deprecated, and has no effect: a write is always on the disks of a quorum before it is acknowledged. Must be
+    /// Has no effect: a write is always on the disks of a quorum before it is acknowledged. Must be
     /// `Quorum` if it is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
@@ -206,9 +205,9 @@ pub struct PartitionGroupSpec {
     #[serde(default)]
     pub update_policy: UpdatePolicy,
 
-    /// Highest feature level to which the operator raises the partitions. At least 1. Defaults to the highest level that
-    /// all replicas support. Set it to the current level before an upgrade to keep a rollback possible. A level is never
-    /// lowered.
+    /// Highest feature level to which the operator raises the partitions. A number below 5 counts as 5. Defaults to the
+    /// highest level that all replicas support. Set it to the current level before an upgrade to keep a rollback possible.
+    /// A level is never lowered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = FEATURE_LEVEL_MAX))]
     pub feature_level: Option<u32>,
@@ -298,11 +297,23 @@ impl PartitionGroupSpec {
 
     /// The highest feature level to which partitions can be raised, if there is one. A paused group keeps its level.
     pub fn feature_level_max(&self) -> Option<FeatureLevel> {
-        if self.paused { Some(FeatureLevel::FIRST) } else { self.feature_level.map(FeatureLevel) }
+        if self.paused {
+            return Some(FeatureLevel::FIRST);
+        }
+        self.feature_level.map(|level| FeatureLevel(level).max(FeatureLevel::OLDEST_SERVED))
+    }
+
+    /// Why `featureLevel` does not hold its level, and what to do. The spec stays valid, because stored groups have such numbers.
+    pub fn feature_level_warning(&self) -> Option<String> {
+        let oldest = FeatureLevel::OLDEST_SERVED;
+        let level = self.feature_level.filter(|level| FeatureLevel(*level) < oldest)?;
+        Some(format!(
+            "level {level} cannot be held, because each partition rises to level {oldest}: set the field to {oldest}, or remove it"
+        ))
     }
 }
 
-/// Deprecated, and has no effect: a write is always on the disks of a quorum before it is acknowledged. Must be
+/// Has no effect: a write is always on the disks of a quorum before it is acknowledged. Must be
 /// `Quorum` if it is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]

@@ -97,3 +97,17 @@ fn validate_reports_invalid_fields_and_changes() {
         new.validate().iter().any(|problem| problem.to_string() == "metadata.name: required, but missing")
     );
 }
+
+#[test]
+fn feature_level_below_the_oldest_served_one_is_valid_holds_that_one_and_gets_a_warning() {
+    for (written, held, warnings) in [(1, 5, 1), (4, 5, 1), (5, 5, 0), (6, 6, 0)] {
+        let text = format!(
+            "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {{name: a}}\n\
+             spec: {{partitions: 1, featureLevel: {written}, etcd: {{revisionsByClock: true}}}}"
+        );
+        let mut report = crate::v1alpha1::manifest::check("a.yaml", text.as_bytes());
+        assert_eq!(report.diagnostics.len(), warnings, "{report:?}");
+        let group = report.manifests.remove(0).object.into_group().unwrap();
+        assert_eq!(group.spec.feature_level_max(), Some(synod_types::FeatureLevel(held)));
+    }
+}

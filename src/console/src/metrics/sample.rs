@@ -26,7 +26,7 @@ pub(super) struct Totals {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub(super) struct Size {
     bytes: f64,
-    /// With what the other partitions of its set take of the limit. Older nodes do not report that.
+    /// With what the other partitions of its set take of the limit.
     shared: f64,
     limit: f64,
 }

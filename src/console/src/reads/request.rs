@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn default_listings_have_no_field_that_older_nodes_reject() {
+    fn listings_encode_only_the_fields_that_differ_from_their_defaults() {
         let encoded = |read: &str, more: &str| {
             let mut parameters = Parameters::parse(&format!("namespace=a&group=b&name=c&{more}")).unwrap();
             let call = Call::of(table::find(table::READS, read).unwrap(), &mut parameters).unwrap();

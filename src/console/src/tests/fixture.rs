@@ -23,7 +23,7 @@ use synod_types::{Error, slot_count};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::{Console, Source, new_console};
+use crate::{Console, Source};
 
 const GROUP: &str = "shop/orders";
 
@@ -135,7 +135,7 @@ impl Served {
     }
 
     async fn start(cluster: Cluster, resources: Resources) -> Self {
-        Self::console(new_console(Arc::new(cluster), Access::reviewed(Users), resources)).await
+        Self::console(Console::new(Arc::new(cluster), Access::reviewed(Users), resources)).await
     }
 
     pub(super) async fn console(console: Console) -> Self {

@@ -38,6 +38,16 @@ async fn list_of_1000_groups_has_pages_with_the_problems_first() {
 }
 
 #[tokio::test]
+async fn upgrade_warning_is_a_problem_if_it_needs_an_action() {
+    let groups = [("a", "AccessChanges"), ("b", "VersionTooOld")]
+        .map(|(name, reason)| resource("z", name, &[READY, ["UpgradeWarning", "True", reason]]));
+    let page = Served::of(groups.into()).await.get("admin", "groups").await;
+    let problem = json!({"health": "warning", "condition": "UpgradeWarning", "reason": "VersionTooOld"});
+    assert_eq!(page["groups"][0]["problems"], json!([problem]));
+    assert_eq!(page["groups"][1]["problems"], json!([]));
+}
+
+#[tokio::test]
 async fn group_has_its_whole_status() {
     let group = resource("shop", "orders", &[READY]);
     let served = Served::of(vec![group.clone()]).await;

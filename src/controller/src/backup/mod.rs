@@ -9,5 +9,6 @@ pub mod variables;
 pub use synod_backup::{check_new_group, format_time, source_warning};
 
 pub use check::check;
-pub use restore::{ABANDONED, Restore};
+pub(crate) use restore::ABANDONED;
+pub use restore::Restore;
 pub use restores::{Progress, Refusal, Restores, Restoring, Start};

@@ -21,7 +21,7 @@ const PLAN_TIMEOUT: Duration = Duration::from_secs(120);
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a spec is invalid that no longer has `bootstrap`, although nothing is decided yet.
-pub const ABANDONED: &str = "it was removed before the restore has started, and the group does not start empty: delete the \
+pub(crate) const ABANDONED: &str = "it was removed before the restore has started, and the group does not start empty: delete the \
                              group and its empty volumes, and create it again";
 
 /// What a group restores. It is decided once, and is the same in the bootstrap configurations of all partitions, so that a

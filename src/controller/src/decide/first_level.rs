@@ -4,38 +4,42 @@
 //! Its numbers must follow the clock before its first client arrives, or they are below those of a group that it replaces.
 
 use synod_api::v1alpha1::PartitionGroupSpec;
-use synod_types::Feature;
+use synod_types::{Feature, FeatureLevel, PastFeature};
 
 use crate::membership::{BootstrapConfiguration, NewMember, Observation, Replica};
 
-/// The features that must be in effect from the first entry on, the latest first.
-const FROM_THE_START: [Feature; 2] = [Feature::TokensByClock, Feature::Epochs];
+/// The levels with features that must be in effect from the first entry on, the latest first.
+const FROM_THE_START: [FeatureLevel; 2] = [Feature::TokensByClock.level(), PastFeature::Epochs.level()];
 
 impl BootstrapConfiguration {
     /// Lets the partition start at the highest such level that the spec allows and all initial members support. A member that was
     /// just bootstrapped has decided it for the others.
     #[must_use]
     pub fn with_first_level(self, spec: &PartitionGroupSpec, observation: &Observation) -> Self {
-        let supports = |member: &NewMember, feature| {
+        let supports = |member: &NewMember, level| {
             let replica = observation.node(&member.node).map(|node| &node.replica);
-            matches!(replica, Some(Replica::Waiting { supported_level, .. }) if supported_level.has(feature))
+            matches!(replica, Some(Replica::Waiting { supported_level, .. }) if *supported_level >= level)
         };
-        let first = FROM_THE_START.into_iter().find(|&feature| match observation.running().next() {
+        // Not `feature_level_max`: a restore with `featureLevel: 3` selects the numbering of revisions from before epochs.
+        let is_allowed =
+            |level: FeatureLevel| spec.feature_level.is_none_or(|highest| highest >= level.get());
+        let first = FROM_THE_START.into_iter().find(|&level| match observation.running().next() {
             _ if self.initial_members.is_empty() => false,
-            Some((_, first)) => first.feature_level.has(feature),
-            None => {
-                spec.feature_level_max().is_none_or(|level| level.has(feature))
-                    && self.initial_members.iter().all(|member| supports(member, feature))
+            // A leader raises a partition to this level by itself, so it does not show where the partition has started.
+            Some((_, first)) if first.feature_level == FeatureLevel::OLDEST_SERVED => {
+                level <= first.feature_level && is_allowed(level)
             }
+            Some((_, first)) => level <= first.feature_level,
+            None => is_allowed(level) && self.initial_members.iter().all(|member| supports(member, level)),
         });
-        Self { feature_level: first.map(|feature| feature.level().get()), ..self }
+        Self { feature_level: first.map(FeatureLevel::get), ..self }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::{from_value, json, to_value};
-    use synod_types::{FeatureLevel, Limits, MemberId, PartitionId};
+    use synod_types::{Limits, MemberId, PartitionId};
 
     use super::*;
     use crate::membership::Running;
@@ -60,6 +64,8 @@ mod tests {
             (waiting(0), None, 2, None),
             (running(1), None, 2, None),
             (running(4), Some(3), 2, Some(4)),
+            (running(5), Some(3), 2, None),
+            (running(5), Some(5), 2, Some(4)),
             (running(4), None, 0, None),
         ] {
             let mut observed = observation("a=waiting:1 b=waiting:2", "");
@@ -70,7 +76,6 @@ mod tests {
             let new = BootstrapConfiguration::new(initial.collect(), 1, &Limits::default(), 7).unwrap();
             let new = new.with_first_level(&spec, &observed);
             assert_eq!(new.feature_level, expected, "{held:?} {observed:?}");
-            // Older controllers reject unknown fields, and older nodes a request without members.
             assert_eq!(to_value(&new).unwrap().get("featureLevel").is_some(), expected.is_some());
             let request = new.request("default/sample", PartitionId(0));
             assert_eq!(request.members.len(), if expected.is_some() { 0 } else { members });

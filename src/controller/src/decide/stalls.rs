@@ -28,8 +28,8 @@ pub struct Stalls(BTreeMap<String, History>);
 struct History {
     state: State,
     since: Instant,
-    /// The last member that was released for its replacement.
-    released: Option<MemberId>,
+    /// The last member whose replacement was allowed.
+    given_up: Option<MemberId>,
     patience: Duration,
 }
 
@@ -58,7 +58,7 @@ impl Stalls {
         let mut earlier = std::mem::take(&mut self.0);
         for node in &mut observation.nodes {
             let state = State::of(node);
-            let new = History { state, since: now, released: None, patience: PATIENCE };
+            let new = History { state, since: now, given_up: None, patience: PATIENCE };
             let Some(mut history) =
                 earlier.remove(&node.name).or(matches!(state, State::Full(_)).then_some(new))
             else {
@@ -83,13 +83,13 @@ impl Stalls {
 
 impl History {
     fn releases(&mut self, member: MemberId, elapsed: Duration) -> bool {
-        if self.released == Some(member) {
+        if self.given_up == Some(member) {
             return elapsed >= PATIENCE;
         }
         if elapsed >= self.patience {
-            (self.released, self.patience) = (Some(member), self.patience.saturating_mul(BACKOFF));
+            (self.given_up, self.patience) = (Some(member), self.patience.saturating_mul(BACKOFF));
         }
-        self.released == Some(member)
+        self.given_up == Some(member)
     }
 }
 

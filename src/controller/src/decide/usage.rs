@@ -20,7 +20,7 @@ const LOST_BYTES_MAX: usize = 400;
 const REDUCE_OWN_STATE: &str = "delete data, or raise the memory of the nodes or spec.limits.stateBytes";
 const REDUCE_SHARED_STATE: &str = "delete data of any partition of the node set, or raise spec.sets, the memory of the nodes or spec.limits.stateBytes";
 const REDUCE_OBJECTS: &str = "delete objects, or raise spec.limits.objectBytes";
-const REDUCE_MESSAGES: &str = "consume or purge messages, or raise spec.limits.messageBytes (spec.limits.objectBytes below feature level 3)";
+const REDUCE_MESSAGES: &str = "consume or purge messages, or raise spec.limits.messageBytes";
 const REDUCE_LIMITED_MESSAGES: &str =
     "consume or purge messages, or raise spec.storage.size, or spec.limits.messageBytes if it is set";
 
@@ -42,15 +42,7 @@ pub(crate) struct NodeVolume {
 
 impl NodeVolume {
     fn of(status: &StatusResponse) -> Option<Self> {
-        if let Some(volume) = status.volume {
-            return Some(Self { total_bytes: volume.total_bytes, room_bytes: status.room_bytes });
-        }
-        // An older node reports its volume only with a running replica.
-        let volume = status.replicas.iter().find_map(|replica| replica.volume)?;
-        Some(Self {
-            total_bytes: volume.total_bytes,
-            room_bytes: volume.free_bytes.saturating_sub(volume.reserve_bytes),
-        })
+        Some(Self { total_bytes: status.volume?.total_bytes, room_bytes: status.room_bytes })
     }
 }
 

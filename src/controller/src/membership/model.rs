@@ -466,7 +466,7 @@ impl Model {
                 assert!(new.learners.remove(member) && new.voters.insert(*member));
             }
             Action::Swap { learner, voter, .. } => {
-                assert!(self.level >= FeatureLevel(4));
+                assert!(self.level >= FeatureLevel::OLDEST_SERVED);
                 assert!(
                     new.learners.remove(learner) && new.voters.insert(*learner) && new.voters.remove(voter)
                 );
@@ -530,7 +530,7 @@ proptest! {
     fn planner_restores_the_partition_after_any_events(
         size in prop_oneof![Just(1_usize), Just(3), Just(5)],
         events in prop::collection::vec(event(), 0..120),
-        level in 3..=4_u32,
+        level in 4..=5_u32,
     ) {
         let mut model = Model::new(size, level);
         for event in &events {

@@ -38,7 +38,7 @@ fn check(level: u32, first: &str, cases: &[(&str, &str, &str)]) {
 #[test]
 fn learner_takes_the_place_of_the_voter_in_its_zone() {
     check(
-        4,
+        5,
         OLD,
         &[
             ("d=waiting:4@x e=waiting:5@z f=waiting:6@y", "a1 b2 c3", "a: add e5"),
@@ -54,7 +54,7 @@ fn learner_takes_the_place_of_the_voter_in_its_zone() {
 #[test]
 fn lost_voter_is_succeeded_first_but_not_from_the_zone_of_another_voter() {
     check(
-        4,
+        5,
         "a-=leader:1@x b-=follower:2@y c-=down@z d=waiting:4@x",
         &[
             ("e=waiting:5@y f=waiting:6@z", "a1 b2 c3", "a: add f6"),
@@ -67,7 +67,7 @@ fn lost_voter_is_succeeded_first_but_not_from_the_zone_of_another_voter() {
 #[test]
 fn without_swaps_the_partner_leaves_before_the_next_copy() {
     check(
-        3,
+        4,
         OLD,
         &[
             ("d=learner:4@x e=waiting:5@z f=waiting:6@y", "a1 b2 c3 d4?", "a: transfer to"),
@@ -76,7 +76,7 @@ fn without_swaps_the_partner_leaves_before_the_next_copy() {
         ],
     );
     check(
-        4,
+        5,
         "a-=leader:1@x",
         &[("d=learner:4@x", "a1 d4?", "a: promote 4"), ("d=follower:4@x", "a1 d4", "a: transfer to 4")],
     );
@@ -85,7 +85,7 @@ fn without_swaps_the_partner_leaves_before_the_next_copy() {
 #[test]
 fn backup_stays_until_its_successor_is_one() {
     check(
-        4,
+        5,
         "a-=head:1@x b-=backup:2@y c-=backup:3@z d=waiting:4@x f=waiting:6@y",
         &[
             ("e=learner:5@z", "a1 b2 c3 e5?", "a: promote 5"),
@@ -98,7 +98,7 @@ fn backup_stays_until_its_successor_is_one() {
 #[test]
 fn backup_that_is_down_delays_a_move_but_no_scale_down() {
     check(
-        4,
+        5,
         "a=head:1 b=backup:2 c=down e-=backup:5",
         &[
             ("d-=backup:4", "a1 b2 c3 d4 e5", "a: remove 4"),
@@ -118,7 +118,7 @@ fn wait_for_a_node_without_room_names_the_member_to_remove() {
     let advice = "wait: cannot add a member on c: the node does not respond; start c, or, if it can start only after d is gone, run \
                   `synod member remove` for member 4";
     let nodes = "a=leader:1 b=follower:2 c=down d-=follower:4";
-    check(4, nodes, &[("", "a1 b2 d4", advice)]);
+    check(5, nodes, &[("", "a1 b2 d4", advice)]);
     assert!(can_decommission(&observation(nodes, "a1 b2"), None, "d"));
     for needed in [observation(nodes, "a1 b2~ d4"), observation("a-=leader:1 c=down", "a1")] {
         assert_eq!(summary(plan(&needed, None)), "wait: cannot add a member on c: the node does not respond");
@@ -130,7 +130,7 @@ fn two_voters_wait_for_a_third_zone() {
     let why = "wait: promoting the learner on d now would lower the fault tolerance, because fewer zones or hosts would store \
                each write: waiting for f; if it is down, start it or replace it";
     check(
-        4,
+        5,
         "a-=leader:1@x b-=follower:2@y c-=uninitialized@z d=learner:4@x e=learner:5@y",
         &[("f=down@z", "a1 b2 d4? e5?", why), ("f=learner:6@z", "a1 b2 d4? e5? f6?", "a: promote 6")],
     );
@@ -156,7 +156,7 @@ fn scale_down_continues_where_a_move_waits() {
 #[test]
 fn growth_copies_to_both_nodes_before_two_of_four_voters_share_a_zone() {
     check(
-        4,
+        5,
         "a=leader:1@x b=follower:2@y c=follower:3@z d=learner:4@x",
         &[
             ("e=waiting:5@y", "a1 b2 c3 d4?", "a: add e5"),
@@ -169,7 +169,7 @@ fn growth_copies_to_both_nodes_before_two_of_four_voters_share_a_zone() {
 #[test]
 fn crowded_node_succeeds_only_a_lost_voter_or_a_set_that_was_no_better() {
     check(
-        4,
+        5,
         "a=leader:1@x b=follower:2@y d=learner:4@x",
         &[
             ("c-=follower:3@z", "a1 b2 c3 d4?", "stuck: a, d share"),

@@ -2,7 +2,6 @@
 
 use synod_api::v1alpha1::Configuration;
 use synod_proto::admin::v1 as wire;
-use synod_proto::is_blocked;
 use synod_proto::types::v1::Limits as WireLimits;
 use synod_types::{FeatureLevel, Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
 
@@ -63,7 +62,7 @@ pub enum Replica {
         member: MemberId,
         /// Why the replica could not receive a snapshot. Empty if there was no error.
         problem: String,
-        /// The highest feature level that the replica supports. Nodes that support at most 3 report 0.
+        /// The highest feature level that the replica supports.
         supported_level: FeatureLevel,
     },
     /// The replica has data and takes part in the partition.
@@ -360,7 +359,7 @@ impl Running {
     }
 
     /// Whether the partition has a primary and backups, and the member is none of them.
-    pub fn excludes(&self, member: MemberId) -> bool {
+    pub(crate) fn excludes(&self, member: MemberId) -> bool {
         self.configuration.as_ref().is_some_and(|known| !known.members.contains(&member.get()))
     }
 
@@ -405,7 +404,7 @@ impl Running {
             feature_level: FeatureLevel(replica.feature_level),
             supported_feature_level: FeatureLevel(replica.supported_feature_level),
             problem: replica.problem.clone(),
-            is_blocked: is_blocked(replica),
+            is_blocked: replica.is_blocked(),
             unfit_cause: replica.unfit_cause(),
             unfit_message: replica.unfit_message.clone(),
             state_difference: replica.state_difference.clone(),
@@ -466,15 +465,9 @@ mod tests {
     }
 
     #[test]
-    fn only_the_message_of_an_older_node_shows_that_it_is_blocked() {
-        let older = "cannot apply the next log entry: the object is lost";
-        for (is_blocked, problem, expected) in [
-            (Some(true), "lost", true),
-            (Some(false), older, false),
-            (None, older, true),
-            (None, "full", false),
-        ] {
-            let (phase, problem) = (wire::Phase::Running as i32, problem.to_owned());
+    fn problem_of_a_replica_that_is_not_blocked_is_about_its_snapshots() {
+        for (is_blocked, expected) in [(Some(true), true), (Some(false), false), (None, false)] {
+            let (phase, problem) = (wire::Phase::Running as i32, "lost".to_owned());
             let replica = Replica::from(&wire::Replica {
                 phase,
                 member_id: 7,

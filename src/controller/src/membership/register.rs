@@ -24,7 +24,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use synod_api::v1alpha1::Configuration;
 use synod_proto::admin::v1 as wire;
-use synod_types::{Feature, PartitionId};
+use synod_types::{FeatureLevel, PartitionId};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
@@ -202,8 +202,9 @@ pub(super) fn awaited_by<'a>(
     let is_in_doubt = proposal.primary == replica.member.get()
         && proposal.term > stored.term
         && proposal.members.len() == stored.members.len();
-    // In release `2179b389`, a backup proposes to lead without the primary even after a restart.
-    if !is_in_doubt && replica.supported_feature_level.has(Feature::NoTakeoverAfterRestart) {
+    // In release `2179b389`, a backup proposes to lead without the primary even after a restart. Such a group keeps its
+    // image under this operator, and must lose no write meanwhile.
+    if !is_in_doubt && replica.supported_feature_level > FeatureLevel::FIRST {
         return None;
     }
     let counts = |member: &u64| *member != replica.member.get() && (is_in_doubt || *member != stored.primary);

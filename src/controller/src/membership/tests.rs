@@ -595,16 +595,16 @@ fn node_can_be_decommissioned_only_when_a_majority_knows_of_the_removal() {
 fn feature_level_is_raised_when_all_members_support_the_next_one() {
     let all = "a=leader:1 b=follower:2 c=follower:3";
     for (nodes, supported, expected) in [
-        (all, [2, 3, 2], "a: raise to 2"),
-        (all, [2, 1, 2], "nothing"),
-        (all, [1, 1, 1], "nothing"),
-        ("a=leader:1 b=follower:2 c=down", [2, 2, 2], "wait: c does not respond"),
-        ("a=leader:1 b=follower:2 c=stalled:3", [2, 2, 2], "stuck: c has stopped"),
+        (all, [6, 7, 6], "a: raise to 6"),
+        (all, [6, 5, 6], "nothing"),
+        (all, [5, 5, 5], "nothing"),
+        ("a=leader:1 b=follower:2 c=down", [6, 6, 6], "wait: c does not respond"),
+        ("a=leader:1 b=follower:2 c=stalled:3", [6, 6, 6], "stuck: c has stopped"),
     ] {
         let mut observation = observation(nodes, "a1 b2 c3");
         for (node, supported) in observation.nodes.iter_mut().zip(supported) {
             if let Replica::Running(running) = &mut node.replica {
-                running.feature_level = FeatureLevel(1);
+                running.feature_level = FeatureLevel(5);
                 running.supported_feature_level = FeatureLevel(supported);
             }
         }
@@ -618,7 +618,7 @@ fn new_partition() -> Observation {
     let mut observation = observation("a=leader:1 b=follower:2 c=follower:3", "a1 b2 c3");
     for node in &mut observation.nodes {
         if let Replica::Running(running) = &mut node.replica {
-            (running.feature_level, running.supported_feature_level) = (FeatureLevel(1), FeatureLevel(3));
+            (running.feature_level, running.supported_feature_level) = (FeatureLevel(5), FeatureLevel(7));
             running.members.iter_mut().skip(1).for_each(|member| member.active = false);
         }
     }
@@ -627,7 +627,7 @@ fn new_partition() -> Observation {
 
 #[test]
 fn feature_level_is_raised_no_higher_than_the_maximum() {
-    for (level_max, expected) in [(None, "a: raise to 3"), (Some(2), "a: raise to 2"), (Some(1), "wait")] {
+    for (level_max, expected) in [(None, "a: raise to 7"), (Some(6), "a: raise to 6"), (Some(5), "wait")] {
         let step = summary(plan_up_to(&new_partition(), None, level_max.map(FeatureLevel)));
         assert!(step.starts_with(expected), "{level_max:?}: {step}");
     }
@@ -636,7 +636,7 @@ fn feature_level_is_raised_no_higher_than_the_maximum() {
 #[test]
 fn group_is_not_ready_until_its_feature_level_is_raised() {
     let observation = new_partition();
-    for (level_max, is_ready) in [(None, false), (Some(FeatureLevel(1)), true)] {
+    for (level_max, is_ready) in [(None, false), (Some(FeatureLevel(5)), true)] {
         let step = plan_up_to(&observation, None, level_max);
         let partitions = vec![crate::service::PartitionView { observation: &observation, step: &step }];
         let view = crate::service::GroupView {

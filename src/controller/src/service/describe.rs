@@ -184,7 +184,7 @@ impl PartitionView<'_> {
         let few = || report(format!("{ready} of {replicas} members are ready"), None);
         let difference =
             || state_difference(self.observation).map(|(what, next)| report(what, Some(next.to_owned())));
-        // Otherwise, the first calls to a new group would have the results of the first level.
+        // Otherwise, the first calls to a new group would have the results of a lower level.
         let is_raised = !matches!(self.step, Step::Act { action: Action::RaiseFeatureLevel { .. }, .. });
         if fits && is_raised { difference() } else { Some(planned().or_else(observed).unwrap_or_else(few)) }
     }
@@ -235,14 +235,13 @@ fn role(running: &Running, leader: Option<&Running>) -> wire::Role {
 
 #[cfg(test)]
 mod tests {
-    use synod_proto::restore_progress;
     use synod_types::Term;
 
     use super::*;
     use crate::membership::scenario;
 
     #[test]
-    fn restore_is_that_of_a_failed_partition_or_of_the_slowest_also_for_older_releases() {
+    fn restore_is_that_of_a_failed_partition_or_of_the_slowest() {
         let (observation, loading) =
             (&Observation::default(), |percent| Step::Restore(Progress::Loading(percent)));
         for (steps, expected) in [
@@ -259,19 +258,9 @@ mod tests {
                 slots: 2,
                 partitions,
             };
-            let group = view.describe();
-            for group in [
-                wire::Group { message: String::new(), ..group.clone() },
-                wire::Group { restore: None, ..group },
-            ] {
-                let found = restore_progress(&group);
-                assert_eq!(
-                    found.as_ref().map(|it| (it.percent, !it.failure.is_empty())),
-                    expected,
-                    "{group:?}"
-                );
-                assert!(found.is_none_or(|it| it.failure.is_empty() || it.failure.contains("no access")));
-            }
+            let found = view.describe().restore;
+            assert_eq!(found.as_ref().map(|it| (it.percent, !it.failure.is_empty())), expected, "{found:?}");
+            assert!(found.is_none_or(|it| it.failure.is_empty() || it.failure.contains("no access")));
         }
     }
 

@@ -40,9 +40,7 @@ pub use atomix_2019::Atomix2019Controller;
 pub use catalog::{Catalog, GroupKey, Groups};
 pub use grpc::ControllerService;
 pub use options::options_of;
-pub use primitives::{
-    PrimitiveKey, create_primitive, delete_primitive, first_parts, first_primitives, is_etcd_auth_enabled,
-};
+pub use primitives::{PrimitiveKey, create_primitive, delete_primitive, first_parts, is_etcd_auth_enabled};
 pub use server::{grpc_server, serve};
 
 pub use crate::channel::ClientCertificate;

@@ -187,29 +187,11 @@ pub(super) async fn list_primitives<D: Directory>(
 }
 
 /// Lists about `max` primitives of an application, or of all applications if `application` is empty, in no order. Also
-/// returns whether these are all. A primitive on several partitions can be listed several times.
+/// returns whether these are all. A primitive on several partitions is listed once for each part, with its usage.
 ///
 /// # Errors
 /// - [`ErrorCode::NotFound`] if the group does not exist.
 /// - The error of a partition that is not available.
-pub async fn first_primitives<D: Directory>(
-    directory: &D,
-    group: &GroupKey,
-    application: &str,
-    max: usize,
-) -> Result<(Vec<PrimitiveKey>, bool), Error> {
-    let (found, is_complete) =
-        GroupClient::new(directory, group).await?.describe(application, max, false).await?;
-    let keys = found.into_iter().filter_map(|(_, Description { application, kind, name, .. })| {
-        Some(PrimitiveKey { application, kind: PrimitiveKind::from_number(kind)?, name })
-    });
-    Ok((keys.collect(), is_complete))
-}
-
-/// As [`first_primitives`], with the usage of each part.
-///
-/// # Errors
-/// As [`first_primitives`].
 pub async fn first_parts<D: Directory>(
     directory: &D,
     group: &GroupKey,

@@ -243,7 +243,11 @@ impl Cluster {
         let requests = vec![session::Request { tag: 1, body }];
         let frames = stream::iter([session::ClientFrame { hello, requests, ..Default::default() }]);
         let mut client = session::session_client::SessionClient::new(self.channel(node));
-        let mut replies = client.stream(frames.chain(stream::pending())).await.ok()?.into_inner();
+        let mut replies = client
+            .stream(synod_proto::session_stream(frames.chain(stream::pending())))
+            .await
+            .ok()?
+            .into_inner();
         match replies.message().await.ok()??.replies.pop()?.body? {
             session::reply::Body::Result(result) => Some(T::decode(result).unwrap()),
             _ => None,

@@ -3,7 +3,6 @@
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
-use synod_effort::by_effort;
 use synod_proto::admin::v1::{DiscardLostRequest, DiscardLostResponse};
 use synod_proto::stream::v1::stream_client::StreamClient;
 use synod_proto::stream::v1::{CreateConsumerRequest, FetchRequest, GetRequest, NewMessage, PublishRequest};
@@ -26,10 +25,9 @@ fn payload(sequence: u64) -> Vec<u8> {
 
 impl Cluster {
     /// A group whose stream has messages, and whose logs do not.
-    async fn with_backlog(level: Option<u32>) -> Self {
+    async fn with_backlog() -> Self {
         let mut cluster = Self::with(3, 1, configure).await;
         cluster.limits.request_bytes = 32 << 10;
-        cluster.feature_level = level.map(FeatureLevel);
         cluster.settle().await;
         cluster.lead(NODES[0]).await;
         cluster.add_messages(1..=MESSAGES).await;
@@ -128,95 +126,57 @@ impl Cluster {
 
 #[tokio::test]
 async fn bug_messages_that_are_damaged_on_all_replicas_but_one_are_repaired() {
-    for level in [Some(2), None].into_iter().skip(by_effort(1, 0)) {
-        let mut cluster = Cluster::with_backlog(level).await;
-        let members = cluster.members().await;
-        for (sequence, keeper) in (1..).zip(NODES) {
-            NODES.iter().filter(|node| **node != keeper).for_each(|node| cluster.damage(node, sequence));
-        }
-        cluster.restart_all().await;
-        let fetched = eventually("the fetch", async || cluster.fetch("r").await).await;
-        assert_eq!(fetched, Vec::from_iter(1..=MESSAGES));
-        for node in NODES {
-            cluster.lead(node).await;
-            for sequence in 1..=3 {
-                assert_eq!(
-                    eventually("the read", async || cluster.get(sequence).await).await,
-                    payload(sequence)
-                );
-                eventually("the node has the message again", async || cluster.has_copy(node, sequence)).await;
-            }
-        }
-        cluster.await_equal_states().await;
-        assert_eq!(cluster.members().await, members);
+    let mut cluster = Cluster::with_backlog().await;
+    let members = cluster.members().await;
+    for (sequence, keeper) in (1..).zip(NODES) {
+        NODES.iter().filter(|node| **node != keeper).for_each(|node| cluster.damage(node, sequence));
     }
+    cluster.restart_all().await;
+    let fetched = eventually("the fetch", async || cluster.fetch("r").await).await;
+    assert_eq!(fetched, Vec::from_iter(1..=MESSAGES));
+    for node in NODES {
+        cluster.lead(node).await;
+        for sequence in 1..=3 {
+            assert_eq!(eventually("the read", async || cluster.get(sequence).await).await, payload(sequence));
+            eventually("the node has the message again", async || cluster.has_copy(node, sequence)).await;
+        }
+    }
+    cluster.await_equal_states().await;
+    assert_eq!(cluster.members().await, members);
 }
 
 #[tokio::test]
 async fn lost_message_fails_with_its_name_until_it_is_discarded() {
-    for level in [Some(2), None].into_iter().skip(by_effort(1, 0)) {
-        let mut cluster = Cluster::with_backlog(level).await;
-        NODES.iter().for_each(|node| cluster.damage(node, 2));
-        let lost = eventually("the loss is known", async || {
-            cluster.get(2).await.err().filter(|it| it.message().contains("is lost"))
-        })
-        .await;
-        assert!(lost.message().contains("message 2") && lost.message().contains("discard-lost"), "{lost}");
-        assert_eq!(cluster.get(3).await.unwrap(), payload(3));
-        cluster.add_messages(MESSAGES + 1..=MESSAGES + 1).await;
-        if level.is_some() {
-            cluster.feature_level = None;
-            cluster.settle().await;
-            cluster.lead(NODES[0]).await;
-        }
-
-        cluster.stop(NODES[2]).await;
-        let refused = cluster.discard_lost(false).await.unwrap_err();
-        assert!(
-            refused.code() == Code::Unavailable && refused.message().contains("node-2 might have"),
-            "{refused}"
-        );
-        cluster.start(NODES[2]).await;
-        for dry_run in [true, false] {
-            let discarded = eventually("the discard", async || cluster.discard_lost(dry_run).await).await;
-            assert!(discarded.count == 1 && discarded.lost[0].contains("message 2"), "{discarded:?}");
-        }
-        cluster.restart_all().await;
-        let fetched = eventually("the fetch", async || cluster.fetch("r").await).await;
-        assert_eq!(fetched, Vec::from_iter((1..=MESSAGES + 1).filter(|sequence| *sequence != 2)));
-        cluster.await_equal_states().await;
-    }
-}
-
-#[tokio::test]
-async fn bug_partition_that_has_stopped_at_a_lost_message_is_not_ready() {
-    let mut cluster = Cluster::with_backlog(Some(2)).await;
+    let mut cluster = Cluster::with_backlog().await;
     NODES.iter().for_each(|node| cluster.damage(node, 2));
-    let request = FetchRequest {
-        primitive: named("s"),
-        request_id: "r".into(),
-        consumer: "c".into(),
-        count: 100,
-        ..Default::default()
-    };
-    let mut stream = cluster.stream();
-    let fetch = tokio::spawn(async move { stream.fetch(request).await });
-    eventually("the status names the cause", async || {
-        cluster.reconcile().await;
-        check(cluster.group(), |group| {
-            let is_any_ready = group.partitions[0].members.iter().any(|member| member.ready);
-            !group.ready && !is_any_ready && group.message.contains("message 2 in stream")
-        })
+    let lost = eventually("the loss is known", async || {
+        cluster.get(2).await.err().filter(|it| it.message().contains("is lost"))
     })
     .await;
-    eventually("the discard", async || cluster.discard_lost(false).await).await;
-    cluster.settle().await;
-    fetch.abort();
+    assert!(lost.message().contains("message 2") && lost.message().contains("discard-lost"), "{lost}");
+    assert_eq!(cluster.get(3).await.unwrap(), payload(3));
+    cluster.add_messages(MESSAGES + 1..=MESSAGES + 1).await;
+
+    cluster.stop(NODES[2]).await;
+    let refused = cluster.discard_lost(false).await.unwrap_err();
+    assert!(
+        refused.code() == Code::Unavailable && refused.message().contains("node-2 might have"),
+        "{refused}"
+    );
+    cluster.start(NODES[2]).await;
+    for dry_run in [true, false] {
+        let discarded = eventually("the discard", async || cluster.discard_lost(dry_run).await).await;
+        assert!(discarded.count == 1 && discarded.lost[0].contains("message 2"), "{discarded:?}");
+    }
+    cluster.restart_all().await;
+    let fetched = eventually("the fetch", async || cluster.fetch("r").await).await;
+    assert_eq!(fetched, Vec::from_iter((1..=MESSAGES + 1).filter(|sequence| *sequence != 2)));
+    cluster.await_equal_states().await;
 }
 
 #[tokio::test]
 async fn bug_returning_follower_keeps_its_files_although_the_leader_has_others() {
-    let mut cluster = Cluster::with_backlog(None).await;
+    let mut cluster = Cluster::with_backlog().await;
     cluster.restart_all().await;
     cluster.stop(NODES[2]).await;
     let before = cluster.chunks(NODES[2]);

@@ -8,7 +8,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use kube::runtime::reflector::{ObjectRef, Store};
 use synod_api::v1alpha1::PartitionGroup;
-use synod_console::{Source, new_console};
+use synod_console::{Console, Source};
 use synod_controller::service::{Access, GroupKey};
 
 use super::directory::ClusterDirectory;
@@ -24,7 +24,7 @@ pub(super) async fn server(
     groups: &Store<PartitionGroup>,
 ) -> Result<BoxFuture<'static, ()>, OperatorError> {
     let Some(address) = address else { return Ok(Box::pin(async {})) };
-    let console = new_console(directory.clone(), access.clone(), ClusterGroups(groups.clone()));
+    let console = Console::new(directory.clone(), access.clone(), ClusterGroups(groups.clone()));
     Ok(console.serve(listen(address).await?).map(|never| match never {}).boxed())
 }
 

@@ -81,7 +81,7 @@ use self::lease::Candidate;
 use self::metrics::Metrics;
 pub use self::metrics::sample_metrics;
 use self::reviews::ClusterReviews;
-pub use self::settings::{AccessMode, ClusterSettings, ControllerTls, MetricsClients, Options, Settings};
+pub use self::settings::{AccessMode, ClusterSettings, ControllerTls, MetricsClients, Settings};
 use self::unreadable::Unreadable;
 use self::work_queue::WorkQueue;
 use synod_controller::service::{Access, ControllerService};
@@ -106,9 +106,6 @@ pub enum OperatorError {
     /// The controller service or the health server stopped.
     #[error("server stopped unexpectedly: {0}")]
     Serve(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// Only earlier releases return this. An operator that loses its lease now waits for it again.
-    #[error("lost the operator lease, stopping so that another operator can take over: {0}")]
-    LeaseLost(String),
 }
 
 /// Runs the operator until `stop` completes, then releases the lease. Steps that are in progress are abandoned: the
@@ -120,26 +117,10 @@ pub fn run(
     settings: Settings,
     stop: LocalBoxFuture<'_, ()>,
 ) -> LocalBoxFuture<'_, Result<(), OperatorError>> {
-    run_with(settings, Options::default(), stop)
+    Box::pin(run_until(settings, stop))
 }
 
-/// As [`run`], with further options.
-///
-/// # Errors
-/// As [`run`].
-pub fn run_with(
-    settings: Settings,
-    options: Options,
-    stop: LocalBoxFuture<'_, ()>,
-) -> LocalBoxFuture<'_, Result<(), OperatorError>> {
-    Box::pin(run_until(settings, options, stop))
-}
-
-async fn run_until(
-    settings: Settings,
-    Options { cluster, console_listen }: Options,
-    stop: impl Future<Output = ()>,
-) -> Result<(), OperatorError> {
+async fn run_until(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), OperatorError> {
     let metrics = Arc::new(Metrics::new());
     let (client, client_without_retries) = connect(&metrics).await.map_err(OperatorError::Client)?;
     let controller = listen(settings.controller_listen).await?;
@@ -169,15 +150,14 @@ async fn run_until(
         AccessMode::Rbac => Access::reviewed(ClusterReviews::new(&client)),
         AccessMode::None => Access::open(),
     };
-    let console = console::server(console_listen, &directory, &access, &cache.groups).await?;
+    let console = console::server(settings.console_listen, &directory, &access, &cache.groups).await?;
     let is_active = Arc::new(AtomicBool::new(false));
-    let (tls, certificate) = controller_tls_config(&settings, &cluster, &client, &readiness, &is_active)?;
+    let (tls, certificate) = controller_tls_config(&settings, &client, &readiness, &is_active)?;
     let controller = serve(controller, ControllerService::server(directory.clone(), access), tls);
     let atomix =
         atomix_2019::serve(settings.atomix_2019_controller_listen, client.clone(), directory.clone());
     let reconcilers = Reconcilers {
         settings: &settings,
-        cluster: &cluster,
         client: &client,
         client_without_retries: &client_without_retries,
         cache: &cache,
@@ -205,7 +185,6 @@ async fn run_until(
 /// The TLS configuration of the controller service, `None` for plain text, and the task that renews its certificate.
 fn controller_tls_config(
     settings: &Settings,
-    cluster: &ClusterSettings,
     client: &Client,
     readiness: &Readiness,
     is_active: &Arc<AtomicBool>,
@@ -228,7 +207,7 @@ fn controller_tls_config(
         readiness,
         is_active,
     )
-    .in_cluster(cluster);
+    .in_cluster(&settings.cluster);
     Ok((Some(config), async move { renewal.run().await }.boxed()))
 }
 
@@ -307,7 +286,6 @@ where
 /// The work of the active operator.
 struct Reconcilers<'a> {
     settings: &'a Settings,
-    cluster: &'a ClusterSettings,
     client: &'a Client,
     client_without_retries: &'a Client,
     cache: &'a Arc<Cache>,
@@ -399,7 +377,7 @@ impl Reconcilers<'_> {
             restores: synod_controller::backup::Restores::default(),
             recorder: self.recorder(),
             image: self.settings.image.clone(),
-            cluster: self.cluster.clone(),
+            cluster: self.settings.cluster.clone(),
             operator_namespace: self.settings.lease_namespace.clone(),
         }
     }

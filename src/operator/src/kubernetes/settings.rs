@@ -71,15 +71,6 @@ impl ClusterSettings {
     }
 }
 
-/// Optional settings of the operator.
-#[derive(Clone, Debug, Default)]
-pub struct Options {
-    /// What the operator must know about its cluster.
-    pub cluster: ClusterSettings,
-    /// Listen address of the web console, which has no TLS. `None` disables it.
-    pub console_listen: Option<SocketAddr>,
-}
-
 /// Settings of the operator.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -104,4 +95,8 @@ pub struct Settings {
     pub health_listen: SocketAddr,
     /// Maximum number of concurrent reconciliations per resource kind.
     pub concurrency: u16,
+    /// What the operator must know about its cluster.
+    pub cluster: ClusterSettings,
+    /// Listen address of the web console, which has no TLS. `None` disables it.
+    pub console_listen: Option<SocketAddr>,
 }

@@ -56,7 +56,6 @@ fn full_volume_is_expanded(cluster: &TestCluster) {
 fn pressure_ends_with_higher_limits_and_a_larger_volume() {
     let cluster = TestCluster::start();
     cluster.plane.apply(CLASS);
-    cluster.simulation.members.set_feature_level(3);
     cluster.create_group_with(json!({"replicas": 1}));
     limits_are_raised(&cluster);
     full_volume_is_expanded(&cluster);

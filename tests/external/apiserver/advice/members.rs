@@ -156,7 +156,6 @@ fn recovery_continues_without_the_lost_volume_and_with_the_advised_survivor() {
 fn removal_of_the_last_member_of_a_set_makes_room_for_its_successor() {
     let cluster = start();
     let members = &cluster.simulation.members;
-    members.set_feature_level(4);
     members.set_state_bytes(1 << 20);
     cluster.create_group_with(json!({"partitions": 2, "sets": 2}));
     cluster.wait_until_healthy(6);

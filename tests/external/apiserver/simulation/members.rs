@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures::{Stream, StreamExt as _};
+use prost::Message as _;
 use synod_harness::eventually_blocking;
 use synod_harness::ports::unique_address;
 use synod_proto::admin::v1::admin_server::{Admin, AdminServer};
@@ -77,8 +78,8 @@ struct State {
     stops_at_learner: Option<String>,
     /// The size of the state of every replica.
     state_bytes: u64,
-    /// The feature level that all replicas have and support.
-    feature_level: u32,
+    /// The image with which each node has started.
+    images: HashMap<String, String>,
     partitions: HashMap<Partition, Membership>,
     last_id: u64,
     /// Number of status requests for each node.
@@ -270,8 +271,8 @@ impl Members {
         self.state().swaps
     }
 
-    pub(crate) fn set_feature_level(&self, level: u32) {
-        self.state().feature_level = level;
+    pub(super) fn set_image(&self, node: &str, image: &str) {
+        self.state().images.insert(node.to_owned(), image.to_owned());
     }
 
     /// The limit of the messages of partition 0.
@@ -364,7 +365,7 @@ impl State {
         Member { client_address: format!("{address}:{CLIENT_PORT}"), ..member.clone() }
     }
 
-    fn describe(&mut self, key: &Partition, id: u64) -> Replica {
+    fn describe(&mut self, key: &Partition, id: u64, level: u32) -> Replica {
         if let Some(membership) = self.partitions.get_mut(key) {
             membership.replicate_to(id);
         }
@@ -390,8 +391,8 @@ impl State {
             members: members.collect(),
             limits: membership.limits,
             state_bytes: self.state_bytes,
-            feature_level: self.feature_level,
-            supported_feature_level: self.feature_level,
+            feature_level: level,
+            supported_feature_level: level,
             backup: self.store.status.clone().filter(|_| leads),
             ..uninitialized
         }
@@ -420,8 +421,13 @@ impl Admin for Service {
         let mut state = self.0.state();
         let node = state.target(&request)?;
         *state.status_requests.entry(node.clone()).or_default() += 1;
-        let mut replicas: Vec<Replica> =
-            state.replicas(&node).iter().map(|(partition, id)| state.describe(partition, *id)).collect();
+        let is_old = state.images.get(&node).is_some_and(|image| image.ends_with(":0.1.2"));
+        let level = if is_old { 4 } else { 5 };
+        let mut replicas: Vec<Replica> = state
+            .replicas(&node)
+            .iter()
+            .map(|(partition, id)| state.describe(partition, *id, level))
+            .collect();
         for replica in &mut replicas {
             if let Some((fault, _)) = state.faults.get(&replica.member_id) {
                 fault(replica);

@@ -1,6 +1,6 @@
 //! Simulated StatefulSet controller, disruption controller, scheduler and kubelets. Pods start and terminate immediately,
 //! except that an image with the tag `broken` never starts, nor does a pod whose claim has the label `wiped`. A claim of the
-//! class `missing` gets no volume.
+//! class `missing` gets no volume. The replicas of an image with the tag `0.1.2` support only feature level 4.
 //!
 //! Pod N runs on the Kubernetes node `worker-N`, or on `reserve` if that is cordoned. It gets no node if its claim has selected
 //! one that does not exist, or if it must be spread over zones and `worker-N` has the label `crowded`.
@@ -205,8 +205,9 @@ impl Reconciler<'_> {
         {
             return Ok(false);
         }
-        let variables = &pod.spec.as_ref().unwrap().containers[0].env;
-        let is_in_set = variables.iter().flatten().any(|variable| variable.name == "SYNOD_IN_SET");
+        let container = &pod.spec.as_ref().unwrap().containers[0];
+        self.context.members.set_image(&node, container.image.as_deref().unwrap_or_default());
+        let is_in_set = container.env.iter().flatten().any(|variable| variable.name == "SYNOD_IN_SET");
         let address = self.context.members.start(&node, is_in_set).to_string();
         let status = json!({
             "phase": "Running",

@@ -25,7 +25,13 @@ type Reader = fn(Value, &mut Vec<Finding>) -> Result<Object, Vec<Finding>>;
 
 /// The kinds, with the spelling of manifests.
 const KINDS: [(&str, Reader); 3] = [
-    ("PartitionGroup", |value, warnings| convert(value, warnings).map(Box::new).map(Object::PartitionGroup)),
+    ("PartitionGroup", |value, warnings| {
+        let group: PartitionGroup = convert(value, warnings)?;
+        if let Some(message) = group.spec.feature_level_warning() {
+            warnings.push(Finding { path: Path::parse("spec.featureLevel"), message });
+        }
+        Ok(Object::PartitionGroup(Box::new(group)))
+    }),
     ("Primitive", |mut value, warnings| {
         respell_type(&mut value, warnings);
         convert(value, warnings).map(Box::new).map(Object::Primitive)
@@ -99,7 +105,7 @@ pub(super) fn items(value: &Value) -> Option<&[Value]> {
 pub(super) fn foreign(value: &Value) -> Option<String> {
     let (version, kind) = (value.get("apiVersion")?.as_str()?, value.get("kind")?.as_str()?);
     let is_own = version.split('/').next().is_some_and(|group| group.eq_ignore_ascii_case(GROUP))
-        // Earlier releases skipped a GroupClient of another API group.
+        // Another API group can have a kind with this general name.
         || KINDS.iter().any(|(own, _)| *own != "GroupClient" && is_spelling_of(own, kind));
     let name = value.pointer("/metadata/name").and_then(Value::as_str);
     let name = name.map(|name| format!(" named {}", quoted(name))).unwrap_or_default();

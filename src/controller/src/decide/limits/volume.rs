@@ -5,7 +5,7 @@
 use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_proto::types::v1::Limits as WireLimits;
 use synod_types::space::{Logs, data_bytes, files_that_fit, usable_bytes};
-use synod_types::{Feature, Limits};
+use synod_types::{FeatureLevel, Limits};
 
 use super::STATE_BYTES_MIN;
 use crate::decide::usage::{Usage, message_limit, shared_message_limit};
@@ -58,9 +58,14 @@ pub fn target(
     volumes: &[Option<u64>],
 ) -> WireLimits {
     let given = spec.limits.clone().unwrap_or_default();
-    let leader = observation.leader().filter(|(_, leader)| leader.feature_level.has(Feature::MessageLimit));
-    let has_accounts = leader.is_some_and(|(_, leader)| leader.feature_level.has(Feature::ApplicationLimit));
-    let application_bytes = given.application_bytes.filter(|_| has_accounts).unwrap_or(0);
+    let leader = observation.leader();
+    if let Some((_, old)) = leader.filter(|(_, leader)| leader.feature_level < FeatureLevel::OLDEST_SERVED) {
+        // A leader of 0.1.3 can reject these limits at such a level, and the step would then block the update of its node.
+        let WireLimits { message_bytes, application_bytes, .. } =
+            old.limits.as_deref().copied().unwrap_or_default();
+        return WireLimits { message_bytes, application_bytes, ..(&limits).into() };
+    }
+    let application_bytes = leader.and(given.application_bytes).unwrap_or(0);
     let Some(stored) = leader.and_then(|(node, _)| usage.of(&node.name)).filter(|_| !volumes.is_empty())
     else {
         return WireLimits {
@@ -152,10 +157,18 @@ mod tests {
             (&[10_240, 10_240], small, [2_048, 1_280, 2_150]),
             (&[], small, DEFAULTS),
         ] {
-            let found = next(&json!({}), &partition(3, current, [0; 3]), volumes);
+            let found = next(&json!({}), &partition(5, current, [0; 3]), volumes);
             assert_eq!(found, (expected, expected != current), "{volumes:?}");
         }
-        assert_eq!(next(&json!({}), &partition(2, DEFAULTS, [0; 3]), &[1_024]), (DEFAULTS, false));
+    }
+
+    #[test]
+    fn partition_keeps_its_message_limit_until_it_has_the_oldest_served_level() {
+        for given in [json!({}), json!({"messageBytes": "5Mi"})] {
+            for (level, current) in [(2, DEFAULTS), (4, [2_048, 1_280, 9_000])] {
+                assert_eq!(next(&given, &partition(level, current, [0; 3]), &[1_024]), (current, false));
+            }
+        }
     }
 
     #[test]
@@ -167,7 +180,7 @@ mod tests {
             (json!({"objectBytes": "1Mi"}), 500, [2_048, 1, 0]),
         ] {
             assert_eq!(
-                next(&given, &partition(3, DEFAULTS, [0, 0, messages]), &[1_024]).0,
+                next(&given, &partition(5, DEFAULTS, [0, 0, messages]), &[1_024]).0,
                 expected,
                 "{given}"
             );
@@ -175,21 +188,20 @@ mod tests {
     }
 
     #[test]
-    fn message_limit_of_the_spec_applies_on_any_volume_when_the_feature_level_has_it() {
+    fn message_limit_of_the_spec_applies_on_any_volume() {
         for given in [json!({"messageBytes": "5Mi"}), json!({"messageBytes": "5Mi", "objectBytes": "1280Mi"})]
         {
             for volumes in [&[][..], &[0], &[102_400]] {
                 let expected = [2_048, 1_280, 5];
-                assert_eq!(next(&given, &partition(3, DEFAULTS, [0, 0, 500]), volumes), (expected, true));
-                assert_eq!(next(&given, &partition(3, expected, [0; 3]), volumes), (expected, false));
-                assert_eq!(next(&given, &partition(2, DEFAULTS, [0; 3]), volumes), (DEFAULTS, false));
+                assert_eq!(next(&given, &partition(5, DEFAULTS, [0, 0, 500]), volumes), (expected, true));
+                assert_eq!(next(&given, &partition(5, expected, [0; 3]), volumes), (expected, false));
             }
         }
     }
 
     #[test]
     fn partitions_share_the_disk_of_a_machine_only_if_the_defaults_do_not_fit() {
-        let (observation, usage) = partition(3, DEFAULTS, [0; 3]);
+        let (observation, usage) = partition(5, DEFAULTS, [0; 3]);
         for (partitions, expected) in [(2, vec![]), (4, vec![Some(5 << 30)])] {
             let spec = serde_json::from_value(json!({"partitions": partitions})).unwrap();
             assert_eq!(shared(&spec, &observation, &usage), expected);
@@ -202,14 +214,14 @@ mod tests {
             volume in 1_024..20_000_u64,
             stored in [0..2_048_u64, 0..1_280, 0..2_048],
         ) {
-            let ([state, objects, messages], _) = next(&json!({}), &partition(3, DEFAULTS, [0; 3]), &[volume]);
+            let ([state, objects, messages], _) = next(&json!({}), &partition(5, DEFAULTS, [0; 3]), &[volume]);
             prop_assert!(messages == 2_048 || 2 * state + (objects + messages) * 5 / 4 + 328 <= volume * 95 / 100);
-            let (limits, _) = next(&json!({}), &partition(3, DEFAULTS, stored), &[volume]);
+            let (limits, _) = next(&json!({}), &partition(5, DEFAULTS, stored), &[volume]);
             for (limit, before) in limits.into_iter().zip([2_048, 1_280, 2_048]) {
                 prop_assert!(limit >= before, "{limits:?}");
             }
             // The limits do not grow with the data.
-            prop_assert_eq!(next(&json!({}), &partition(3, limits, limits), &[volume]), (limits, false));
+            prop_assert_eq!(next(&json!({}), &partition(5, limits, limits), &[volume]), (limits, false));
         }
     }
 }

@@ -37,7 +37,7 @@ impl Model {
             }
             _ => assert!(self.voters().len() >= voters.min(size), "{action:?} shrinks {self:#?}"),
         }
-        if self.level >= FeatureLevel(4) && voters == size {
+        if self.level >= FeatureLevel::OLDEST_SERVED && voters == size {
             assert!(
                 self.voters().len() == size && keeps(self.tolerated(&ready), available),
                 "{action:?}: {self:#?}"
@@ -55,7 +55,7 @@ proptest! {
     #[test]
     fn no_step_of_a_move_lowers_the_tolerated_zones_or_hosts(
         size in prop_oneof![Just(3_usize), Just(5)],
-        level in 3..=4_u32,
+        level in 4..=5_u32,
         zone in 0..ZONES,
         events in prop::collection::vec(event(), 0..80),
     ) {

@@ -6,7 +6,7 @@
 
 use std::cmp::Reverse;
 
-use synod_types::Feature;
+use synod_types::FeatureLevel;
 
 use super::with_leader::WithLeader;
 use super::{Action, Step, act, wait, waiting};
@@ -206,7 +206,8 @@ impl WithLeader<'_> {
         match (checked, leaving) {
             (Err(why), _) => wait(format!("cannot promote the learner on {name} yet: {why}")),
             (_, Some(voter)) if voter.id == self.leader.member => self.transfer_leadership(|_| true),
-            (_, Some(voter)) if self.leader.feature_level.has(Feature::MemberSwaps) => act(
+            // A leader of 0.1.3 can reject a swap at a lower level, and the move would then block the update of its node.
+            (_, Some(voter)) if self.leader.feature_level >= FeatureLevel::OLDEST_SERVED => act(
                 Action::Swap { leader, learner, voter: voter.id },
                 format!("replacing the voter on {} by the learner on {name}: it has caught up", voter.node),
             ),

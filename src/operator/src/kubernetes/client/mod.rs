@@ -52,9 +52,6 @@ const WAITING_INTERVAL: Duration = Duration::from_secs(30);
 /// Delay until the next reconciliation of a ready client.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// The first version whose nodes accept the certificates of clients.
-const FIRST_VERSION: (u64, u64, u64) = (0, 1, 3);
-
 /// Shared by the reconciliations of all clients.
 pub(super) struct Context {
     pub(super) client: Client,
@@ -259,17 +256,7 @@ fn check_acceptance(group: &PartitionGroup, name: &str, entry: &Entry) -> Result
                        time, so that the client gets a new certificate";
         return Err(Obstacle::new(reasons::REVOKED, message));
     }
-    let oldest =
-        group.status.as_ref().and_then(|status| semver::Version::parse(status.version.as_ref()?).ok());
-    match oldest.filter(|it| (it.major, it.minor, it.patch) < FIRST_VERSION) {
-        None => Ok(()),
-        Some(version) => Err(Obstacle::new(
-            reasons::EARLIER_RELEASE,
-            format!(
-                "replicas of Synod {version} reject this certificate: upgrade the group, or wait for its upgrade"
-            ),
-        )),
-    }
+    Ok(())
 }
 
 /// The Service of the group. A certificate of the user might lack its name, but always has those of the pods.

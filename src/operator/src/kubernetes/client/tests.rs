@@ -319,15 +319,3 @@ fn certificate_changes_to_an_unannounced_ca_after_that_has_reached_the_replicas(
     let third = wanted.next(Some(&second), NOW + DAY + PROPAGATION_SECONDS).unwrap().unwrap();
     assert!(wanted.is_settled(&third, NOW + DAY));
 }
-
-#[test]
-fn client_is_not_ready_while_replicas_of_an_earlier_release_run() {
-    let world = World::with(all(ClientAccess::Write));
-    for (version, expected) in [("0.1.2", Some(reasons::EARLIER_RELEASE)), (env!("CARGO_PKG_VERSION"), None)]
-    {
-        let group = json!({"metadata": {}, "spec": {"partitions": 1}, "status": {"version": version}});
-        let checked =
-            check_acceptance(&serde_json::from_value(group).unwrap(), NAME, &world.ledger.clients[NAME]);
-        assert_eq!(checked.err().map(|obstacle| obstacle.reason), expected);
-    }
-}

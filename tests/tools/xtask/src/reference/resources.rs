@@ -50,7 +50,7 @@ fn rows(page: &mut String, parent: &str, object: &JSONSchemaProps) -> anyhow::Re
     for (name, field) in object.properties.iter().flatten() {
         let path = format!("{parent}.{name}");
         let mut text = cell(field.description.as_deref().unwrap_or_default());
-        if parent == LIMITS && !text.contains("Deprecated") {
+        if parent == LIMITS && !text.starts_with("Has no effect") {
             continue;
         }
         if path == LIMITS {

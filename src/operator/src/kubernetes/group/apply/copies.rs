@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 use serde_json::json;
 use synod_api::labels::CLAIM_UID;
 use synod_proto::admin::v1::BeginEpochRequest;
-use synod_types::{ErrorCode, fnv1a32};
+use synod_types::fnv1a32;
 
 use super::metadata::merge;
 use super::retention::has_data_of;
@@ -35,7 +35,7 @@ fn is_copied(scope: &Scope, set: &NodeSet) -> bool {
 
 impl GroupState<'_> {
     /// Begins an epoch if the volumes are copies, and then records that they are the volumes of this group. Returns why the epoch has
-    /// not begun, unless the partitions do not support it.
+    /// not begun.
     pub(crate) async fn adopt_copies(&self, context: &Context) -> Result<Option<String>, ApplyError> {
         let Self { scope, sets, partitions, .. } = self;
         let all = || sets.iter().flat_map(|set| claims(scope, set));
@@ -51,16 +51,11 @@ impl GroupState<'_> {
                 let Some((leader, _)) = partition.observation.leader() else { continue };
                 let request =
                     BeginEpochRequest { group: scope.label(), partition: partition.id.get(), epoch };
-                match partition.nodes.begin_epoch(&leader.name, request).await {
-                    Ok(()) => {}
-                    // It begins when the feature level has been raised.
-                    Err(error) if error.code() == ErrorCode::NotSupported => return Ok(None),
-                    Err(error) => {
-                        let id = partition.id;
-                        return Ok(Some(format!(
-                            "the volumes are copies, and partition {id} has not begun an epoch yet: {error}"
-                        )));
-                    }
+                if let Err(error) = partition.nodes.begin_epoch(&leader.name, request).await {
+                    let id = partition.id;
+                    return Ok(Some(format!(
+                        "the volumes are copies, and partition {id} has not begun an epoch yet: {error}"
+                    )));
                 }
             }
             tracing::info!(group = scope.label(), "the volumes are copies, began an epoch");

@@ -123,13 +123,13 @@ impl GroupState<'_> {
 
     /// Deletes, releases and expands claims, as `spec.storage` requires.
     pub(crate) async fn apply_volumes(&mut self, context: &Context) -> Result<(), GroupError> {
-        let released = async {
+        let retention = async {
             if !self.is_read_only() && !self.obstacles.has(ObstacleKind::StaleCache) {
                 retention::delete_leftovers(context, self).await?;
             }
             retention::release_claims(context, self).await
         };
-        let outcome = released.await.map_err(GroupError::Claim);
+        let outcome = retention.await.map_err(GroupError::Claim);
         // An expansion cannot be undone.
         if !self.is_read_only() && self.obstacles.kept_volumes().is_none() {
             let problem = volumes::resize(&context.client, self).await;

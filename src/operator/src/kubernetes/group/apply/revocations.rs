@@ -31,8 +31,6 @@ const CONCURRENT_REQUESTS: usize = 64;
 /// What a node with a pod has reported about its list.
 pub(crate) enum Reported {
     NoResponse,
-    /// It has no list.
-    EarlierRelease,
     List(Box<AdminChannel>, RevocationList),
 }
 
@@ -51,7 +49,7 @@ impl Revocations {
     fn lists(&self) -> impl Iterator<Item = &RevocationList> {
         self.reported.iter().filter_map(|(_, reported)| match reported {
             Reported::List(_, list) => Some(list),
-            Reported::NoResponse | Reported::EarlierRelease => None,
+            Reported::NoResponse => None,
         })
     }
 
@@ -82,9 +80,6 @@ async fn send<'a>(
         _ if wanted.list.entries.is_empty() => return None,
         Reported::NoResponse => {
             (reasons::MEMBERS_MISSING, "does not respond; see the condition Degraded".to_owned())
-        }
-        Reported::EarlierRelease => {
-            (reasons::EARLIER_RELEASE, "runs a release without revocations; upgrade the group".to_owned())
         }
     };
     Some((pod, reason, cause))

@@ -7,6 +7,7 @@ pub(crate) mod kept_volumes;
 pub(crate) mod lookup;
 pub(crate) mod lost_nodes;
 pub(crate) mod neighbors;
+mod old_members;
 pub(crate) mod pod_state;
 pub(crate) mod reports;
 pub(crate) mod stored_layout;
@@ -78,9 +79,15 @@ impl<'a> GroupState<'a> {
         reports::request(self, context).await;
         forget_lost_configurations(context, self.group, &mut self.partitions);
         self.evaluate_reports();
-        self.upgrade = UpgradeCheck::of(self, context).await;
-        self.obstacles.add(ObstacleKind::InvalidSpec, self.upgrade.blocker.clone());
+        let upgrade = UpgradeCheck::of(self, context).await;
+        self.follow(upgrade);
         self.certificates.error.take().map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// Stores the findings about the next image. One that holds the group makes its spec count as rejected.
+    pub(crate) fn follow(&mut self, upgrade: UpgradeCheck) {
+        self.obstacles.add(ObstacleKind::InvalidSpec, upgrade.blocker.clone());
+        self.upgrade = upgrade;
     }
 
     /// Adds what follows from the reports: the nodes on which members belong, and further obstacles. Pure.

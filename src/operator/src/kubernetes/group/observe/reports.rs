@@ -133,10 +133,7 @@ impl Response {
         let Some((channel, status)) = self.channel.as_ref().zip(self.status.as_ref()) else {
             return Reported::NoResponse;
         };
-        status
-            .revocations
-            .clone()
-            .map_or(Reported::EarlierRelease, |list| Reported::List(Box::new(channel.clone()), list))
+        Reported::List(Box::new(channel.clone()), status.revocations.clone().unwrap_or_default())
     }
 }
 

@@ -1,6 +1,6 @@
 //! What must change before the pods of a group get a new image.
 //!
-//! A finding that would stop the pods, or take a keyspace away from its callers, holds the group: its spec counts as rejected, so
+//! A finding that would stop the pods or [old members](old_members), or take a keyspace away from its callers, holds the group: its spec counts as rejected, so
 //! no object changes. The other findings are only reported, until no pod has an earlier release.
 
 use std::time::Duration;
@@ -18,6 +18,7 @@ use synod_controller::service::is_etcd_auth_enabled;
 use synod_types::DEFAULT_APPLICATION;
 use tokio::time::timeout;
 
+use super::old_members::{self, Hold};
 use super::pod_state::gets_other_image;
 use crate::kubernetes::apply::api_message;
 use crate::kubernetes::certificates::{check_revocation_list, revocation_list, revokes_own_certificate};
@@ -40,10 +41,32 @@ const AUTH_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct UpgradeCheck {
     /// The finding that holds the group.
     pub(crate) blocker: Option<String>,
+    /// Why the operator replaces no pod, although the StatefulSets have the new image.
+    pub(crate) awaited_restart: Option<String>,
+    has_old_members: bool,
+    /// Set if `spec.featureLevel` is too low to hold its level.
+    level_warning: Option<String>,
     warnings: Vec<String>,
 }
 
 impl UpgradeCheck {
+    /// The findings about versions and feature levels. `default_image` is the image of the operator. Pure.
+    pub(crate) fn of_versions(state: &GroupState<'_>, default_image: &str) -> Self {
+        let hold = old_members::hold(state, default_image);
+        let level_warning = state.group.spec.feature_level_warning();
+        let mut check = Self {
+            has_old_members: hold.is_some(),
+            level_warning: level_warning.map(|warning| format!("spec.featureLevel: {warning}")),
+            ..Self::default()
+        };
+        match hold {
+            Some(Hold::Image(finding)) => check.add(Some(finding), true),
+            Some(Hold::Pods(finding)) => check.awaited_restart = Some(finding),
+            None => {}
+        }
+        check
+    }
+
     pub(crate) async fn of(state: &GroupState<'_>, context: &Context) -> Self {
         let spec = &state.group.spec;
         // The pods of a hibernated group resume as they were.
@@ -53,7 +76,7 @@ impl UpgradeCheck {
         let mut versions = reported.chain(state.group.status.iter().flat_map(|status| &status.version));
         let is_earlier =
             versions.any(|version| Version::parse(version).is_ok_and(|version| version < STRICT));
-        let mut check = Self::default();
+        let mut check = Self::of_versions(state, &context.image);
         if begins || is_earlier {
             check.add(unusable_list(state, context).await, begins);
         }
@@ -78,8 +101,17 @@ impl UpgradeCheck {
 
     /// Absent without findings.
     pub(crate) fn condition(&self) -> Option<NewCondition> {
-        let findings = Vec::from_iter(self.blocker.iter().chain(&self.warnings).map(String::as_str));
-        let reason = if self.blocker.is_some() { reasons::UPGRADE_HELD } else { reasons::ACCESS_CHANGES };
+        let findings = self.blocker.iter().chain(&self.awaited_restart).chain(&self.level_warning);
+        let findings = Vec::from_iter(findings.chain(&self.warnings).map(String::as_str));
+        let reason = if self.has_old_members {
+            reasons::VERSION_TOO_OLD
+        } else if self.blocker.is_some() {
+            reasons::UPGRADE_HELD
+        } else if self.level_warning.is_some() {
+            reasons::LEVEL_NOT_HELD
+        } else {
+            reasons::ACCESS_CHANGES
+        };
         (!findings.is_empty()).then(|| {
             NewCondition::new(conditions::UPGRADE_WARNING, true, reason, truncated(&findings.join("; ")))
         })

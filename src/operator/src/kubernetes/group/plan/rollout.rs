@@ -52,6 +52,7 @@ pub(crate) fn next(state: &GroupState<'_>, set: &NodeSet) -> Rollout {
     let pods = set.replicas.iter().map(|replica| pod_state(&state.scope, set, replica));
     match hosted.as_slice() {
         _ if state.group.spec.update_policy.update_type == UpdateType::OnDelete => Rollout::Nothing,
+        _ if let Some(reason) = &state.upgrade.awaited_restart => Rollout::Wait(reason.clone()),
         _ if state.is_shared() => plan_set_rollout(&hosted, &Vec::from_iter(pods.take(set.pods as usize))),
         [only] if only.configuration.is_ok() => {
             plan_rollout(&only.observation, &only.step, &Vec::from_iter(pods))

@@ -229,7 +229,7 @@ fn plan_raises_the_feature_level_unless_the_spec_holds_it_or_pods_are_outdated()
     let mut observation = observation(&CAUGHT_UP, 0);
     for node in &mut observation.nodes {
         if let Replica::Running(running) = &mut node.replica {
-            (running.feature_level, running.supported_feature_level) = (FeatureLevel(1), FeatureLevel(2));
+            (running.feature_level, running.supported_feature_level) = (FeatureLevel(5), FeatureLevel(6));
         }
     }
     let raises = |revision, level_max: Option<u32>| {
@@ -237,8 +237,8 @@ fn plan_raises_the_feature_level_unless_the_spec_holds_it_or_pods_are_outdated()
         let step = planned(json!({"featureLevel": level_max}), set, observation.clone()).1.step;
         matches!(step, Step::Act { action: Action::RaiseFeatureLevel { .. }, .. })
     };
-    assert!(raises("new", None) && raises("new", Some(2)));
-    assert!(!raises("new", Some(1)) && !raises("old", None));
+    assert!(raises("new", None) && raises("new", Some(6)));
+    assert!(!raises("new", Some(5)) && !raises("new", Some(1)) && !raises("old", None));
 }
 
 #[test]

@@ -114,7 +114,7 @@ fn reaches(run: &mut Run, turns: usize, is_reached: fn(&World) -> bool) -> bool 
     })
 }
 
-fn is_released(world: &World) -> bool {
+fn has_no_record(world: &World) -> bool {
     world.sets[0].resumed.is_none()
 }
 
@@ -124,9 +124,9 @@ fn resume_does_not_wait_for_the_pod_of_a_removed_member() {
     assert!(reaches(&mut run, 20, |world| {
         world.partitions.iter().flat_map(|it| &it.members).all(|it| it.ordinal != 4)
     }));
-    assert!(!is_released(&run.world));
+    assert!(!has_no_record(&run.world));
     run.world.sets[0].slots[0].pod.as_mut().unwrap().is_paused = false;
-    assert!(reaches(&mut run, 10, is_released), "the set is still held");
+    assert!(reaches(&mut run, 10, has_no_record), "the set is still held");
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn resume_waits_four_minutes_for_a_pod() {
     let mut run = resuming_with(5);
     let resumed = run.world.sets[0].resumed.unwrap();
     run.world.now = resumed + 220;
-    assert!(!reaches(&mut run, 1, is_released));
+    assert!(!reaches(&mut run, 1, has_no_record));
     run.world.now = resumed + 240;
-    assert!(reaches(&mut run, 1, is_released));
+    assert!(reaches(&mut run, 1, has_no_record));
 }

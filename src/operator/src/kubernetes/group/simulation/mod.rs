@@ -11,6 +11,7 @@ mod primitives;
 mod quotas;
 mod secrets;
 mod set_faults;
+mod versions;
 mod world;
 
 use k8s_openapi::jiff::Timestamp;
@@ -32,6 +33,7 @@ use super::apply::build::{SetSize, budgets};
 use super::node_set::{NodeSet, SetId};
 use super::observe::pod_state::pod_state;
 use super::observe::stored_layout::{StoredLayout, with_stored_sets};
+use super::observe::upgrade::UpgradeCheck;
 use super::obstacle::ObstacleKind;
 use super::partition::Partition;
 use super::plan::guard::{Destruction, loses_data, permit};
@@ -175,6 +177,7 @@ impl Run {
         let is_trusted = self.secrets.as_mut().is_none_or(|secrets| secrets.reconcile(self.world.now));
         let mut state = self.world.state(&group, &self.cached, is_trusted);
         state.evaluate_reports();
+        state.follow(UpgradeCheck::of_versions(&state, self.world.operator_image));
         state.propose(now);
         canary::hold_for_first(&mut state, now);
         if self.has_guard {
@@ -182,12 +185,9 @@ impl Run {
         }
         plan::hibernation::decide(&mut state);
         let before = self.world.clone();
-        let pending =
-            self.write(&state).or_else(|| generation::pending(&state).filter(|_| !state.is_hibernated));
-        state.obstacles.add(ObstacleKind::Pending, pending);
-        state.sets.iter().try_for_each(|set| self.scale(&state, set))?;
-        state.partitions.iter().try_for_each(|partition| self.change_members(&state, partition))?;
-        state.sets.iter().try_for_each(|set| self.replace_pod(&state, set))?;
+        if state.upgrade.blocker.is_none() {
+            self.apply(&mut state)?;
+        }
         let surroundings = Surroundings { zones: ZONES, ..Surroundings::default() };
         let report = Report { state: &state, surroundings, now };
         let mut status = report.status();
@@ -199,6 +199,15 @@ impl Run {
         check_status(&before, &self.cached, &status).map(|()| status)
     }
 
+    fn apply(&mut self, state: &mut GroupState<'_>) -> Result<(), String> {
+        let pending =
+            self.write(state).or_else(|| generation::pending(state).filter(|_| !state.is_hibernated));
+        state.obstacles.add(ObstacleKind::Pending, pending);
+        state.sets.iter().try_for_each(|set| self.scale(state, set))?;
+        state.partitions.iter().try_for_each(|partition| self.change_members(state, partition))?;
+        state.sets.iter().try_for_each(|set| self.replace_pod(state, set))
+    }
+
     /// Follows `apply::objects`, except for the numbers of pods. Returns what has differed.
     fn write(&mut self, state: &GroupState<'_>) -> Option<String> {
         let (world, mut differed) = (&mut self.world, None);
@@ -207,6 +216,13 @@ impl Run {
             world.set_revisions.insert(world.revisions.len(), is_shared);
             world.revisions.push(*world.revisions.last().unwrap());
             differed = Some("the pod template".to_owned());
+        }
+        let pinned = state.group.spec.pod.as_ref().and_then(|pod| pod.image.as_deref());
+        let image = pinned.unwrap_or(world.operator_image);
+        if world.image(world.revisions.len()).is_some_and(|current| current != image) {
+            world.images.insert(world.revisions.len(), image.to_owned());
+            world.revisions.push(Image::Works);
+            differed = Some("the image".to_owned());
         }
         let exempt = drains::exempt_pods(state, Timestamp::from_second(world.now).unwrap());
         for (id, planned) in state.sets.iter().enumerate() {

@@ -17,6 +17,7 @@ use synod_types::{FeatureLevel, Limits, LogIndex, MemberId, PartitionId, Term};
 
 use super::controllers::{Budget, Retries};
 use super::hosts::{Host, State, ZONES};
+use super::versions;
 use crate::kubernetes::group::Scope;
 use crate::kubernetes::group::node_set::{
     HIBERNATED_PODS, NodeReport, NodeSet, RESUMED_AT, ReplicaObjects, SetId, parse_pod,
@@ -116,6 +117,9 @@ pub(super) struct World {
     pub(super) class: &'static str,
     /// For some revisions, whether the nodes run in sets from then on.
     pub(super) set_revisions: BTreeMap<usize, bool>,
+    /// For some revisions, the name of the image from then on. Empty if versions do not matter.
+    pub(super) images: BTreeMap<usize, String>,
+    pub(super) operator_image: &'static str,
     pub(super) hosts: Vec<Host>,
     pub(super) is_spread_strictly: bool,
     /// How many pods of each set the hosts can run.
@@ -221,6 +225,8 @@ impl World {
             revisions,
             class: "a",
             set_revisions: BTreeMap::new(),
+            images: BTreeMap::new(),
+            operator_image: versions::NEW,
             hosts: (0..hosts).map(|it| Host { zone: it % ZONES, state: State::Up }).collect(),
             is_spread_strictly: true,
             room: SLOTS,
@@ -247,6 +253,28 @@ impl World {
 
     pub(super) fn is_in_set(&self, revision: usize) -> bool {
         self.set_revisions.range(..=revision).next_back().is_some_and(|(_, is_in_set)| *is_in_set)
+    }
+
+    pub(super) fn image(&self, revision: usize) -> Option<&str> {
+        self.images.range(..=revision).next_back().map(|(_, image)| image.as_str())
+    }
+
+    fn containers(&self, revision: usize) -> Vec<Value> {
+        Vec::from_iter(self.image(revision).map(|image| json!({"name": "synod", "image": image})))
+    }
+
+    fn template(&self) -> Value {
+        let revision = self.revisions.len() - 1;
+        let Some(image) = self.image(revision) else { return json!({}) };
+        json!({
+            "metadata": {"annotations": {labels::OPERATOR_IMAGE: image}},
+            "spec": {"containers": self.containers(revision)},
+        })
+    }
+
+    /// The feature level that the replicas on a pod have and support.
+    fn level(&self, pod: &Pod) -> FeatureLevel {
+        FeatureLevel(if self.image(pod.revision) == Some(versions::OLD) { 4 } else { 5 })
     }
 
     pub(super) fn replicas(&self) -> usize {
@@ -431,7 +459,7 @@ impl World {
             annotations.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
         let set = json!({
             "metadata": {"generation": generation, "creationTimestamp": time(created.0), "annotations": annotations},
-            "spec": {"replicas": pods, "selector": {}, "template": {}, "volumeClaimTemplates": [{"spec": {"storageClassName": created.1}}]},
+            "spec": {"replicas": pods, "selector": {}, "template": self.template(), "volumeClaimTemplates": [{"spec": {"storageClassName": created.1}}]},
             "status": {"replicas": 0, "observedGeneration": generation, "updateRevision": (self.revisions.len() - 1).to_string()},
         });
         let replica = |(ordinal, slot): (usize, &Slot)| {
@@ -483,7 +511,7 @@ impl World {
         let name = names::pod("g", PartitionId(id as u32), ordinal as u32);
         Some(object(json!({
             "metadata": {"name": name, "creationTimestamp": time(pod.uid), "labels": {REVISION: pod.revision.to_string()}},
-            "spec": {"containers": [], "nodeName": slot.scheduled().map(|host| host.to_string())},
+            "spec": {"containers": self.containers(pod.revision), "nodeName": slot.scheduled().map(|host| host.to_string())},
             "status": {
                 "startTime": time(pod.uid), "containerStatuses": pod.is_scheduled.then_some([container]),
                 "conditions": [
@@ -578,6 +606,7 @@ impl World {
                 }
                 Some(Some((own, true))) => {
                     observed.usage.insert(&name, self.usage());
+                    let level = self.level(slot.pod.as_ref().unwrap());
                     Replica::Running(Running {
                         member: *own,
                         role: if leader == Some(*own) { Role::Leader } else { Role::Follower },
@@ -586,7 +615,8 @@ impl World {
                         applied: log,
                         commit: log,
                         members: self.partitions[id].members.iter().map(member).collect(),
-                        feature_level: FeatureLevel(4),
+                        feature_level: level,
+                        supported_feature_level: level,
                         ..Running::default()
                     })
                 }

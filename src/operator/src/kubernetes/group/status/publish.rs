@@ -56,14 +56,7 @@ async fn write_status(
     status.configurations.clear();
     let changed = status::changed_conditions(group.status.as_ref(), &status);
 
-    let mut written = apply(context, group, &status).await;
-    // With an older definition, the API server rejects the whole status because of these fields. The group works without them.
-    if matches!(&written, Err(kube::Error::Api(response)) if matches!(response.code, 400 | 422 | 500))
-        && (status.restore.take(), status.progress.take(), status.service.take()) != (None, None, None)
-    {
-        written = apply(context, group, &status).await;
-    }
-    match written {
+    match apply(context, group, &status).await {
         Ok(_) => {}
         Err(kube::Error::Api(response)) if matches!(response.code, 404 | 409) => return Ok(false),
         Err(error) => return Err(GroupError::Status(error)),

@@ -634,8 +634,8 @@ fn partitions_of_a_set_keep_their_services_and_share_its_other_objects() {
 /// A pod whose template changes restarts. Each line has a spec, and the templates that release `f33d055c` builds for it.
 #[test]
 fn pod_templates_are_those_of_the_last_release() {
-    for line in include_str!("released_templates.jsonl").lines() {
-        let (text, released): (String, Value) = serde_json::from_str(line).unwrap();
+    for line in include_str!("last_release_templates.jsonl").lines() {
+        let (text, recorded): (String, Value) = serde_json::from_str(line).unwrap();
         let sets = built(&text).sets;
         let mut templates = json!(Vec::from_iter(sets.iter().map(|set| &set.spec.template)));
         // The one exception: a node without TLS needs this variable, and a node of the release ignores it.
@@ -645,6 +645,6 @@ fn pod_templates_are_those_of_the_last_release() {
             assert_eq!(variables.contains(&plain_text), text.contains("type: PlainText"), "{text}");
             variables.retain(|variable| *variable != plain_text);
         }
-        assert_eq!(templates, released, "{text}");
+        assert_eq!(templates, recorded, "{text}");
     }
 }
