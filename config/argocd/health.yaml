@@ -14,8 +14,8 @@ data:
     local function result(status, name)
       return {status = status, message = conditions[name].message}
     end
-    -- A pause hides the verdict, and earlier operators publish none.
-    if isTrue("Paused") or conditions.Stalled == nil then
+    -- A pause hides the verdict.
+    if isTrue("Paused") then
       if isTrue("SpecRejected") then return result("Degraded", "SpecRejected") end
       if isTrue("QuorumLost") then return result("Degraded", "QuorumLost") end
     end
@@ -25,12 +25,6 @@ data:
     if isTrue("Reconciling") then return result("Progressing", "Reconciling") end
     if isTrue("Hibernated") then return result("Suspended", "Hibernated") end
     if isTrue("Ready") then return result("Healthy", "Ready") end
-    if conditions.Ready == nil then return {status = "Progressing", message = "waiting for the operator"} end
-    -- Only for earlier operators: these reasons usually end by themselves.
-    local passing = {
-      Applying = true, Bootstrapping = true, GroupNotFound = true, GroupNotReady = true, MembersMissing = true, Moving = true,
-      NoLeader = true, Recovering = true, Restoring = true, Rolling = true, Scaling = true,
-    }
-    return result(passing[conditions.Ready.reason] and "Progressing" or "Degraded", "Ready")
+    return {status = "Progressing", message = "waiting for the operator"}
   resource.customizations.health.synod.dev_Primitive: *check
   resource.customizations.health.synod.dev_GroupClient: *check

@@ -114,16 +114,11 @@ groups:
       summary: The member {{ $labels.member }} of partition {{ $labels.partition }} of {{ $labels.group }} is down, unfit or lags.
       description: Run `synod status` for the cause and its remedy. Do not restart another replica of the partition.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodmemberdown
-  # Earlier operators publish no condition Stalled. Only their groups need a list of reasons, here and in SynodGroupNotReady.
   - alert: SynodDegraded
     expr: |
       group by (group) (
         synod_operator_group_condition{condition="Degraded", status="True", reason!="DataLost"}
-        unless on (group, reason) (
-          synod_operator_group_condition{condition="Reconciling", status="True"}
-          or synod_operator_group_condition{condition="Degraded", reason=~"Moving|Rolling|Scaling"}
-          unless on (group) synod_operator_group_condition{condition="Stalled"}
-        )
+        unless on (group, reason) synod_operator_group_condition{condition="Reconciling", status="True"}
         or synod_replica_failed == 1
       )
     for: 15m
@@ -133,7 +128,6 @@ groups:
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddegraded
 - name: synod-capacity
   rules:
-  # Earlier versions do not report the state that the partitions of a node set share.
   - alert: SynodStateFull
     expr: |
       group by (group) (
@@ -184,7 +178,7 @@ groups:
       summary: Application {{ $labels.application }} in {{ $labels.group }} uses {{ $value | humanizePercentage }} of its limit.
       description: Delete its data, or raise spec.limits.applicationBytes.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodapplicationnearlimit
-  # The first part is the share that `synod status` warns of. On a large volume, the others warn earlier. Earlier versions report no reserve.
+  # The first part is the share that `synod status` warns of. On a large volume, the others warn earlier.
   - alert: SynodDiskNearLimit
     expr: |
       max by (group, instance, pod) (synod_replica_volume_used_bytes / synod_replica_volume_limit_bytes) > 0.85
@@ -392,8 +386,6 @@ groups:
         (
           synod_operator_group_condition{condition=~"Stalled|SpecRejected", status="True"}
           or synod_operator_group_condition{condition="CertificatesReady", status="False"}
-          or synod_operator_group_condition{condition="Ready", status="False", reason!~"Applying|Moving|Restoring|Rolling|Scaling"}
-          unless on (group) synod_operator_group_condition{condition="Stalled"}
         )
         unless on (group, reason) synod_operator_group_condition{condition=~"Degraded|QuorumLost", status="True"}
       )
