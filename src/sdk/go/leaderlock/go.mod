@@ -5,7 +5,7 @@ go 1.27.0
 // The versions of the Kubernetes libraries are those of its first release. Later ones would force themselves on each
 // program that uses this module, and they remove functions.
 require (
-	github.com/synod-dev/synod/src/sdk/go v0.0.0-20270101013115-6506583ccb89
+	github.com/synod-dev/synod/src/sdk/go v0.0.0-20270109233617-1a66144d73a1
 	k8s.io/apimachinery v0.35.12
 	k8s.io/client-go v0.35.12
 	sigs.k8s.io/controller-runtime v0.23.3

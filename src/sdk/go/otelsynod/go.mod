@@ -3,7 +3,7 @@ module github.com/synod-dev/synod/src/sdk/go/otelsynod
 go 1.27.0
 
 require (
-	github.com/synod-dev/synod/src/sdk/go v0.0.0-20270101013115-6506583ccb89
+	github.com/synod-dev/synod/src/sdk/go v0.0.0-20270109233617-1a66144d73a1
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0
 	go.opentelemetry.io/otel/trace v1.48.0

@@ -2,7 +2,7 @@
 
 import { context as otel, SpanKind, SpanStatusCode } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import type { SynodError } from "synod-client";
@@ -61,7 +61,7 @@ scenario(
 
 scenario("each operation is one span, and its trace ID reaches the node", async (_, connect, context) => {
   const exporter = new InMemorySpanExporter();
-  const provider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+  const provider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] });
   otel.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
   context.after(() => otel.disable());
   const [tracer, proxy, parents] = [provider.getTracer("test"), await Proxy.start(context), [] as unknown[]];
@@ -94,7 +94,7 @@ scenario("each operation is one span, and its trace ID reaches the node", async 
 
 scenario("the trace of a producer continues in the worker", async (_, connect, context) => {
   const exporter = new InMemorySpanExporter();
-  const provider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+  const provider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] });
   otel.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
   context.after(() => otel.disable());
   const [client, stop] = [await connect({ tracer: provider.getTracer("test") }), new AbortController()];
