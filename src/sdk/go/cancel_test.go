@@ -147,10 +147,10 @@ func TestCanceledReceivesCountNoDelivery(t *testing.T) {
 	expect.Is(expect.Receive(result), context.Canceled)
 	expect.Eventually(func() bool {
 		return expect.Must(observer.Queue("empty").Status(ctx)).Waiting == 0 &&
-			expect.Must(observer.Queue("q").Status(ctx)).Received == 0
+			expect.Must(observer.Queue("q").Status(ctx)).Running == 0
 	})
-	for _, message := range expect.All(observer.Queue("q").Peek(ctx)) {
-		expect.Equal(message.Deliveries, 0)
+	for _, message := range expect.All(observer.Queue("q").Jobs(ctx, synod.JobReady)) {
+		expect.Equal(message.Record.Deliveries, 0)
 	}
 	expect.Eventually(func() bool {
 		for _, message := range expect.Must(consumer.Fetch(ctx, synod.Count(100))) {

@@ -104,8 +104,7 @@ type ConsumerInfo struct {
 	NextSequence uint64
 	// Pending counts the messages that are not acknowledged, and Waiting the requests that wait for one.
 	Pending, Waiting int
-	// Expired counts the lost messages: a limit has removed them before their delivery, or they were removed while pending.
-	Expired uint64
+	Outcomes         DeliveryCounts
 }
 
 // Consumers lists the consumers in the order of their names.
@@ -126,7 +125,7 @@ func (s *Stream[V]) Consumers(ctx context.Context) iter.Seq2[ConsumerInfo, error
 		if w.GetStartTimeMs() != 0 {
 			config.StartTime = time.UnixMilli(int64(w.GetStartTimeMs()))
 		}
-		return ConsumerInfo{c.Name, config, c.NextSequence, int(c.Pending), int(c.Waiting), c.GetOutcomes().GetExpired()}
+		return ConsumerInfo{c.Name, config, c.NextSequence, int(c.Pending), int(c.Waiting), deliveryCounts(c.Outcomes)}
 	})
 }
 
@@ -199,32 +198,19 @@ func (c *Consumer[V]) Pending(ctx context.Context, options ...Option) iter.Seq2[
 type FailedMessage[V any] struct {
 	StreamMessage[V]
 	Deliveries int
-}
-
-// MessageFailure is a failed message with the cause of its failure.
-type MessageFailure[V any] struct {
-	FailedMessage[V]
-	LastError string
-	Failure   DeliveryFailure
+	LastError  string
+	Failure    DeliveryFailure
 }
 
 // Failed lists the failed messages that the stream still has. Options: [Limit].
 func (c *Consumer[V]) Failed(ctx context.Context, options ...Option) iter.Seq2[FailedMessage[V], error] {
-	failures := c.Failures(ctx, options...)
-	return func(yield func(FailedMessage[V], error) bool) {
-		failures(func(m MessageFailure[V], err error) bool { return yield(m.FailedMessage, err) })
-	}
-}
-
-// Failures is [Consumer.Failed] with the last error, the time and the cause of each failure.
-func (c *Consumer[V]) Failures(ctx context.Context, options ...Option) iter.Seq2[MessageFailure[V], error] {
 	page := func(o *operation, sequence uint64) ([]*streampb.Delivery, uint64, bool) {
 		request := &streampb.ListFailedRequest{Primitive: o.ref, Consumer: c.name, Sequence: sequence}
 		response := read[streampb.ListFailedResponse](o, "ListFailed", request)
 		return response.Messages, response.NextSequence, response.NextSequence != 0
 	}
-	return listing(c.stream.begin(ctx, options, optLimit), paged(0, page), func(o *operation, d *streampb.Delivery) MessageFailure[V] {
-		return MessageFailure[V]{FailedMessage[V]{c.stream.message(o, d.Message), int(d.Deliveries)}, d.LastError, deliveryFailure(d.Failure)}
+	return listing(c.stream.begin(ctx, options, optLimit), paged(0, page), func(o *operation, d *streampb.Delivery) FailedMessage[V] {
+		return FailedMessage[V]{c.stream.message(o, d.Message), int(d.Deliveries), d.LastError, deliveryFailure(d.Failure)}
 	})
 }
 

@@ -5,6 +5,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/pb/queuepb"
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/typespb"
 )
 
@@ -75,4 +77,10 @@ func (c *Client) Attempts() (movable []bool) {
 		movable = append(movable, w.movable)
 	}
 	return movable
+}
+
+// DeadLetterWithoutRecord returns the listing of a dead letter from before feature level 4.
+func DeadLetterWithoutRecord(number uint64) JobInfo[[]byte] {
+	message := &queuepb.Message{State: primitivepb.MessageState_MESSAGE_STATE_DEAD, DeadLetterId: number}
+	return (&Queue[[]byte]{codec: Bytes}).jobInfo(&operation{}, message)
 }

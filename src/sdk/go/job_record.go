@@ -55,6 +55,14 @@ func deliveryFailure(f *primitivepb.DeliveryFailure) DeliveryFailure {
 	return DeliveryFailure{knownTime(f.GetTimeMs()), nameOf(failureCauses, f.GetCause())}
 }
 
+// DeliveryCounts has how the deliveries of a queue or consumer have ended. Expired and Dead count messages. For a consumer,
+// Expired includes those that a limit of the stream has removed before their delivery.
+type DeliveryCounts struct{ Succeeded, Failed, TimedOut, Expired, Dead uint64 }
+
+func deliveryCounts(c *primitivepb.DeliveryCounts) DeliveryCounts {
+	return DeliveryCounts{c.GetSucceeded(), c.GetFailed(), c.GetTimedOut(), c.GetExpired(), c.GetDead()}
+}
+
 func knownTime(ms uint64) time.Time {
 	if ms == 0 {
 		return time.Time{}

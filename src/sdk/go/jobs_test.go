@@ -26,6 +26,12 @@ func workOnce[M any](
 	return message
 }
 
+// counts returns the status with only the numbers of messages and of waiting requests.
+func counts[V any](ctx context.Context, queue *synod.Queue[V]) synod.QueueStatus {
+	s := expect.Must(queue.Status(ctx))
+	return synod.QueueStatus{Ready: s.Ready, Delayed: s.Delayed, Running: s.Running, Retrying: s.Retrying, Dead: s.Dead, Waiting: s.Waiting}
+}
+
 func TestRecordFollowsJobThroughItsStates(t *testing.T) {
 	defer expect.Run(t)
 	ctx, client := start(t)
@@ -33,14 +39,14 @@ func TestRecordFollowsJobThroughItsStates(t *testing.T) {
 	expect.Equal(expect.Must(queue.Enqueue(ctx, "a", synod.JobID("id"), synod.JobHeader("k", "v"))), "{id false}")
 	expect.Equal(expect.Must(queue.Enqueue(ctx, "b", synod.JobID("id"))), "{id true}")
 	for i, step := range []struct {
-		result  error
-		state   synod.JobState
-		text    string
-		summary synod.QueueSummary
+		result error
+		state  synod.JobState
+		text   string
+		counts synod.QueueStatus
 	}{
-		{fmt.Errorf("busy: %w", synod.Later(time.Hour)), synod.JobDelayed, "", synod.QueueSummary{Delayed: 1}},
-		{errors.New("\xff" + strings.Repeat("é", 600)), synod.JobRetrying, "\uFFFD" + strings.Repeat("é", 510), synod.QueueSummary{Retrying: 1}},
-		{fmt.Errorf("a: %w", synod.Never(errors.New("b"))), synod.JobDead, "a: b", synod.QueueSummary{Dead: 1}},
+		{fmt.Errorf("busy: %w", synod.Later(time.Hour)), synod.JobDelayed, "", synod.QueueStatus{Delayed: 1}},
+		{errors.New("\xff" + strings.Repeat("é", 600)), synod.JobRetrying, "\uFFFD" + strings.Repeat("é", 510), synod.QueueStatus{Retrying: 1}},
+		{fmt.Errorf("a: %w", synod.Never(errors.New("b"))), synod.JobDead, "a: b", synod.QueueStatus{Dead: 1}},
 	} {
 		m := workOnce(ctx, queue.Work, step.result, synod.RetryDelay(time.Hour), synod.WorkerName("w"))
 		expect.Equal([]any{m.ID(), m.Record().Headers}, "[id map[k:v]]")
@@ -48,7 +54,7 @@ func TestRecordFollowsJobThroughItsStates(t *testing.T) {
 		expect.True(found && err == nil && !j.Record.Pushed.IsZero() && (i == 0 || j.Worker == "w"), j, err)
 		expect.Equal([]any{j.State, j.Record.Deliveries, j.Record.Excused, j.Record.LastError}, []any{step.state, i + 1, 1, step.text})
 		expect.Equal(expect.All(queue.Jobs(ctx, step.state))[0].Record, j.Record)
-		expect.Equal(expect.Must(queue.Summary(ctx)), step.summary)
+		expect.Equal(counts(ctx, queue), step.counts)
 		expect.Equal(expect.Must(queue.Retry(ctx, "id")), step.state)
 	}
 	expect.Equal(expect.Must(queue.Cancel(ctx, "id")), synod.JobReady)
@@ -65,7 +71,7 @@ func TestRecordsOfStreamHaveBackoffErrorsAndTimes(t *testing.T) {
 		sequence := expect.Must(stream.Publish(ctx, "a", nil))
 		expect.Equal(workOnce(ctx, consumer.Work, result, synod.WorkerName("w")).Record().ID, sequence)
 	}
-	pending, failed := expect.All(consumer.Pending(ctx))[0], expect.All(consumer.Failures(ctx))[0]
+	pending, failed := expect.All(consumer.Pending(ctx))[0], expect.All(consumer.Failed(ctx))[0]
 	expect.Equal([]any{pending.State, pending.Worker, pending.LastError, pending.DueIn > 50*time.Minute}, "[retrying w again true]")
 	expect.Equal([]any{failed.LastError, failed.Failure.Cause}, "[never terminated]")
 	expect.Equal(expect.All(stream.Messages(ctx, 0, "", synod.NewestFirst()))[0].Sequence, 2)
@@ -81,7 +87,7 @@ func TestLostResponseUsesUpNoDelivery(t *testing.T) {
 	seen := expect.Must(messages.Next())
 	first.muted.Store(true)
 	expect.OK(direct.Queue("q").Push(ctx, []byte("lost")))
-	expect.Eventually(func() bool { return expect.Must(direct.Queue("q").Status(ctx)).Received == 2 })
+	expect.Eventually(func() bool { return expect.Must(direct.Queue("q").Status(ctx)).Running == 2 })
 	first.cut()
 	lost := expect.Must(messages.Next())
 	expect.Equal([]any{string(lost.Value), lost.Deliveries}, "[lost 1]")
@@ -101,7 +107,7 @@ func TestAnswersAndTracesNeedNoRecords(t *testing.T) {
 	expect.True(!expect.All(queue.Jobs(ctx, synod.JobDead))[0].Record.LastFailure.Time.IsZero())
 	expect.OK(queue.Push(ctx, nil))
 	workOnce(ctx, queue.Work, synod.Later(1<<63-1))
-	expect.Equal(expect.Must(queue.Summary(ctx)), synod.QueueSummary{Delayed: 1, Dead: 1})
+	expect.Equal(counts(ctx, queue), synod.QueueStatus{Delayed: 1, Dead: 1})
 }
 
 func TestInvalidJobArgumentsAreRejected(t *testing.T) {
@@ -134,4 +140,9 @@ func TestUnsupportedRequestNamesTheVersionToInstall(t *testing.T) {
 	expect.Is(err, synod.ErrNotSupported)
 	expect.Equal(err.Message, "unknown field (this client needs Synod 0.1.3 or later on all nodes, at feature level 5 or higher)")
 	expect.Equal(synod.NodeError(synod.ErrInvalid, "invalid name").Message, "invalid name")
+}
+
+func TestDeadLetterWithoutIDIsListedByItsNumber(t *testing.T) {
+	defer expect.Run(t)
+	expect.Equal(synod.DeadLetterWithoutRecord(7).Record.ID, "@dead-7")
 }

@@ -3,6 +3,7 @@ package synod_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -20,7 +21,11 @@ func TestQueue(t *testing.T) {
 	expect.Equal(expect.Must(queue.PushAll(ctx, []string{"a", "b", "c"})), 3)
 	expect.OK(queue.Push(ctx, "urgent", synod.Priority(9)))
 	expect.Equal(expect.Must(events.Next()), "{pushed 3}")
-	expect.Equal(expect.All(queue.Peek(ctx, synod.Limit(2))), "[{urgent 0 9 0} {a 0 0 0}]")
+	var ready [][]any
+	for _, job := range expect.All(queue.Jobs(ctx, synod.JobReady, synod.Limit(2))) {
+		ready = append(ready, []any{job.Value, job.Record.Deliveries, job.Priority, job.DeadLetterID})
+	}
+	expect.Equal(ready, "[[urgent 0 9 0] [a 0 0 0]]")
 	for deliveries := 1; deliveries <= 2; deliveries++ {
 		message := expect.Must(queue.Receive(ctx))[0]
 		expect.Equal(message.Deliveries, deliveries)
@@ -28,12 +33,12 @@ func TestQueue(t *testing.T) {
 		expect.OK(message.Reject(ctx))
 		expect.Is(message.Ack(ctx), synod.ErrNotHeld)
 	}
-	expect.Equal(expect.All(queue.DeadLetters(ctx))[0].Value, "urgent")
+	expect.Equal(expect.All(queue.Jobs(ctx, synod.JobDead))[0].Value, "urgent")
 	expect.Equal(expect.Must(queue.Redrive(ctx)), 1)
 	expect.Equal(expect.Must(queue.Pop(ctx, synod.Count(2))), "[urgent a]")
 	value, _, err := queue.Move(ctx, "other")
 	expect.Equal(expect.Must(value, err), "b")
-	expect.Equal(expect.Must(queue.Status(ctx)), synod.QueueStatus{Ready: 1})
+	expect.Equal(counts(ctx, queue), synod.QueueStatus{Ready: 1})
 	expect.Equal(expect.Must(queue.Clear(ctx)), 1)
 	expect.Equal(expect.Must(queue.Receive(ctx, synod.Wait(50*time.Millisecond))), "[]")
 	expect.OK(queue.Push(ctx, "late", synod.Delay(200*time.Millisecond)))
@@ -49,7 +54,7 @@ func TestConsumeHoldsOnlyItsCountAndWithdrawsOnClose(t *testing.T) {
 	for i := range 5 {
 		message := expect.Must(messages.Next())
 		expect.Equal(message.Value, i)
-		expect.True(expect.Must(queue.Status(ctx)).Received <= 2)
+		expect.True(expect.Must(queue.Status(ctx)).Running <= 2)
 		expect.OK(message.Ack(ctx))
 	}
 	expect.Eventually(func() bool { return expect.Must(queue.Status(ctx)).Waiting == 1 })
@@ -119,10 +124,15 @@ func TestQueueSettlesByReceiptAndRedrivesOneDeadLetter(t *testing.T) {
 	expect.Equal(expect.Must(queue.Ack(ctx, receipts[:2])), 2)
 	expect.Is(queue.Extend(ctx, receipts[0], time.Hour), synod.ErrNotHeld)
 	expect.Equal(expect.Must(queue.Reject(ctx, receipts)), 2)
-	dead := expect.All(queue.DeadLetters(ctx))
-	expect.True(expect.Must(queue.DiscardDeadLetter(ctx, dead[0].DeadLetterID)))
-	expect.True(!expect.Must(queue.RedriveOne(ctx, dead[0].DeadLetterID)))
-	expect.True(expect.Must(queue.RedriveOne(ctx, dead[1].DeadLetterID)))
+	dead := expect.All(queue.Jobs(ctx, synod.JobDead))
+	first, second := fmt.Sprint("@dead-", dead[0].DeadLetterID), fmt.Sprint("@dead-", dead[1].DeadLetterID)
+	job, found, err := queue.Job(ctx, second)
+	expect.True(found && err == nil && job.Record.ID == dead[1].Record.ID, job, err)
+	expect.Equal(expect.Must(queue.Cancel(ctx, first)), synod.JobDead)
+	expect.Equal(expect.Must(queue.Retry(ctx, first)), "")
+	_, found, err = queue.Job(ctx, first)
+	expect.True(!found && err == nil, err)
+	expect.Equal(expect.Must(queue.Retry(ctx, second)), synod.JobDead)
 	expect.Equal(expect.Must(queue.Pop(ctx, synod.Count(4))), "[d]")
 }
 
@@ -227,5 +237,5 @@ func TestFullWorkQueueRejectsUnlessItDiscardsAndCounts(t *testing.T) {
 	config.DiscardOld = true
 	expect.OK(stream.Configure(ctx, config))
 	expect.Must(stream.Publish(ctx, "a", "3"))
-	expect.Equal(expect.Must(consumer.Info(ctx)).Expired, uint64(1))
+	expect.Equal(expect.Must(consumer.Info(ctx)).Outcomes.Expired, uint64(1))
 }

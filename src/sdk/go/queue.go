@@ -3,7 +3,6 @@ package synod
 import (
 	"cmp"
 	"context"
-	"iter"
 	"time"
 
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/commandpb"
@@ -26,6 +25,13 @@ type QueueConfig struct {
 	DefaultTTL time.Duration
 	// MaxDeliveries turns a message into a dead letter after this many failed deliveries.
 	MaxDeliveries uint32
+	// MaxRate limits the deliveries in each RatePeriod, to all workers together. Like the next two options, it keeps its
+	// stored value if it is nil, and 0 removes it.
+	MaxRate *uint32
+	// RatePeriod is up to 24 hours. The default is 1 second.
+	RatePeriod *time.Duration
+	// DeadMaxAge is the time after which a dead letter is removed.
+	DeadMaxAge *time.Duration
 }
 
 // Queue returns the queue with a name, whose messages are bytes.
@@ -36,21 +42,53 @@ func QueueOf[V any](c *Client, name string, codec Codec[V]) *Queue[V] {
 	return &Queue[V]{c.handle(typespb.Kind_KIND_QUEUE, "queue.v1.Queue", name), codec}
 }
 
-// Configure creates the queue, or replaces its options. It keeps the [QueueControls].
+// Configure creates the queue, or replaces its options. It keeps a pause, and the options that are nil.
 func (q *Queue[V]) Configure(ctx context.Context, config QueueConfig) error {
 	o := q.plain(ctx)
-	return o.setOptions(&commandpb.Options{OfType: &commandpb.Options_Queue{Queue: config.wire(o)}})
+	wire := &queuepb.Options{
+		MaxLen: config.MaxLen, DefaultTtlMs: o.millis("DefaultTTL", config.DefaultTTL),
+		MaxDeliveries: config.MaxDeliveries, MaxRate: config.MaxRate,
+	}
+	if config.RatePeriod != nil {
+		wire.RatePeriodMs = new(o.millis("RatePeriod", *config.RatePeriod))
+	}
+	if config.DeadMaxAge != nil {
+		wire.DeadMaxAgeMs = new(o.millis("DeadMaxAge", *config.DeadMaxAge))
+	}
+	return o.setOptions(&commandpb.Options{OfType: &commandpb.Options_Queue{Queue: wire}})
 }
 
-func (c QueueConfig) wire(o *operation) *queuepb.Options {
-	return &queuepb.Options{MaxLen: c.MaxLen, DefaultTtlMs: o.millis("DefaultTTL", c.DefaultTTL), MaxDeliveries: c.MaxDeliveries}
-}
-
-// Config returns the options of the queue.
+// Config returns the options of the queue. MaxRate, RatePeriod and DeadMaxAge are nil unless the queue has them.
 func (q *Queue[V]) Config(ctx context.Context) (QueueConfig, error) {
 	options, err := q.options(ctx)
 	wire := options.GetQueue()
-	return QueueConfig{wire.GetMaxLen(), duration(wire.GetDefaultTtlMs()), wire.GetMaxDeliveries()}, err
+	config := QueueConfig{MaxLen: wire.GetMaxLen(), DefaultTTL: duration(wire.GetDefaultTtlMs()), MaxDeliveries: wire.GetMaxDeliveries()}
+	if rate := wire.GetMaxRate(); rate != 0 {
+		config.MaxRate = &rate
+	}
+	if ms := wire.GetRatePeriodMs(); ms != 0 {
+		config.RatePeriod = new(duration(ms))
+	}
+	if ms := wire.GetDeadMaxAgeMs(); ms != 0 {
+		config.DeadMaxAge = new(duration(ms))
+	}
+	return config, err
+}
+
+// Pause stops all deliveries until [Queue.Resume], also after Configure. The queue still accepts pushes, and running jobs continue.
+// It reports whether the queue was paused before.
+func (q *Queue[V]) Pause(ctx context.Context, options ...Option) (bool, error) {
+	return setPaused(q.beginWrite(ctx, options, 0), true)
+}
+
+// Resume ends a pause, and reports whether there was one.
+func (q *Queue[V]) Resume(ctx context.Context, options ...Option) (bool, error) {
+	return setPaused(q.beginWrite(ctx, options, 0), false)
+}
+
+func setPaused(o *operation, paused bool) (bool, error) {
+	request := &queuepb.SetPausedRequest{Primitive: o.ref, Paused: paused}
+	return result(o, write[queuepb.SetPausedResponse](o, "SetPaused", request).WasPaused)
 }
 
 // Pop removes and returns ready messages, without acknowledgment. Options: [Count], [FromBack], [IfVersion].
@@ -60,20 +98,14 @@ func (q *Queue[V]) Pop(ctx context.Context, options ...Option) ([]V, error) {
 	return result(o, decodeAll(o, q.codec, write[queuepb.PopResponse](o, "Pop", request).Values))
 }
 
-// QueuedMessage is a message of a queue.
-type QueuedMessage[V any] struct {
+// Message is a received message of a queue. It is delivered again unless it is acknowledged within its [Visibility].
+// After that, its methods return [ErrNotHeld].
+type Message[V any] struct {
 	Value V
 	// Deliveries counts how often the message was delivered, including this time.
 	Deliveries int
 	Priority   int
-	// DeadLetterID is set only by [Queue.DeadLetters].
-	DeadLetterID uint64
-}
 
-// Message is a received message of a queue. It is delivered again unless it is acknowledged within its [Visibility].
-// After that, its methods return [ErrNotHeld].
-type Message[V any] struct {
-	QueuedMessage[V]
 	claim *claim
 	wire  *queuepb.Message
 }
@@ -87,16 +119,14 @@ func (o *operation) receiveRequest() *queuepb.ReceiveRequest {
 	}
 }
 
-func (q *Queue[V]) queued(o *operation, m *queuepb.Message) QueuedMessage[V] {
-	return QueuedMessage[V]{decode(o, q.codec, m.Value), int(m.Deliveries), int(m.Priority), m.DeadLetterId}
-}
-
 func (q *Queue[V]) arrivals(o *operation, messages []*queuepb.Message) []arrival {
 	return convert(messages, func(m *queuepb.Message) arrival {
 		c := newClaim(q, numberReceipt(m.Receipt), m.Deliveries)
 		c.jobKey = jobKey{m.Record.GetId(), m.Record.GetPushedMs()}
 		c.excused, c.traceParent = int(m.Record.GetExcused()), traceOf(m.Record.GetHeaders())
-		return arrival{c, m.Receipt, func() any { return &Message[V]{q.queued(o, m), c, m} }}
+		return arrival{c, m.Receipt, func() any {
+			return &Message[V]{decode(o, q.codec, m.Value), int(m.Deliveries), int(m.Priority), c, m}
+		}}
 	})
 }
 
@@ -219,16 +249,6 @@ func (q *Queue[V]) withdraw(o *operation, requestID string, unseenAfter *uint64)
 	return read[queuepb.WithdrawResponse](o, "Withdraw", request).Returned
 }
 
-// Peek lists the ready messages in the order of their delivery. Options: [Limit].
-func (q *Queue[V]) Peek(ctx context.Context, options ...Option) iter.Seq2[QueuedMessage[V], error] {
-	return listing(q.begin(ctx, options, optLimit), messagesIn(JobReady), q.queued)
-}
-
-// DeadLetters lists the messages that were delivered too often. [Queue.Jobs] also has their errors. Options: [Limit].
-func (q *Queue[V]) DeadLetters(ctx context.Context, options ...Option) iter.Seq2[QueuedMessage[V], error] {
-	return listing(q.begin(ctx, options, optLimit), messagesIn(JobDead), q.queued)
-}
-
 // Redrive returns the dead letters to the end of the queue, and returns their number.
 func (q *Queue[V]) Redrive(ctx context.Context, options ...Option) (int, error) {
 	return q.redrive(ctx, false, options)
@@ -237,22 +257,6 @@ func (q *Queue[V]) Redrive(ctx context.Context, options ...Option) (int, error) 
 // DiscardDeadLetters removes the dead letters, and returns their number.
 func (q *Queue[V]) DiscardDeadLetters(ctx context.Context, options ...Option) (int, error) {
 	return q.redrive(ctx, true, options)
-}
-
-// RedriveOne returns the dead letter with an ID to the end of the queue, and reports whether it existed.
-func (q *Queue[V]) RedriveOne(ctx context.Context, id uint64, options ...Option) (bool, error) {
-	return q.redriveOne(ctx, id, false, options)
-}
-
-// DiscardDeadLetter removes the dead letter with an ID, and reports whether it existed.
-func (q *Queue[V]) DiscardDeadLetter(ctx context.Context, id uint64, options ...Option) (bool, error) {
-	return q.redriveOne(ctx, id, true, options)
-}
-
-func (q *Queue[V]) redriveOne(ctx context.Context, id uint64, discard bool, options []Option) (bool, error) {
-	o := q.beginWrite(ctx, options, 0)
-	request := &queuepb.RedriveOneRequest{Primitive: o.ref, Discard: discard, DeadLetterId: id}
-	return result(o, write[queuepb.RedriveResponse](o, "RedriveOne", request).Moved > 0)
 }
 
 // redrive ends after the number of dead letters at its start, also if messages keep failing.
@@ -265,16 +269,6 @@ func (q *Queue[V]) redrive(ctx context.Context, discard bool, options []Option) 
 			return result(o, int(moved))
 		}
 	}
-}
-
-// QueueStatus has the numbers of messages of a queue, and of requests that wait for one.
-type QueueStatus struct{ Ready, Delayed, Received, Dead, Waiting int }
-
-// Status returns the numbers of messages.
-func (q *Queue[V]) Status(ctx context.Context) (QueueStatus, error) {
-	o := q.plain(ctx)
-	s := read[queuepb.LenResponse](o, "Len", &queuepb.LenRequest{Primitive: o.ref})
-	return result(o, QueueStatus{int(s.Ready), int(s.Delayed), int(s.Received), int(s.Dead), int(s.Waiting)})
 }
 
 // Clear removes all messages, and returns their number. Options: [IfVersion].

@@ -4,6 +4,8 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
@@ -22,13 +24,28 @@ type JobInfo[V any] struct {
 	DueIn   time.Duration
 	TTLLeft time.Duration
 	// Worker has the running message, or has last had the retrying or dead one.
-	Worker       string
+	Worker string
+	// DeadLetterID is the number N of a dead letter. While it is dead, it also has the ID "@dead-N".
 	DeadLetterID uint64
 }
 
+// deadLetterPrefix starts the ID that names a dead letter by its number. One from before feature level 4 can have no other.
+const deadLetterPrefix = "@dead-"
+
+func deadLetterNumber(id string) (uint64, bool) {
+	digits, hasPrefix := strings.CutPrefix(id, deadLetterPrefix)
+	number, err := strconv.ParseUint(digits, 10, 64)
+	return number, hasPrefix && err == nil
+}
+
 func (q *Queue[V]) jobInfo(o *operation, m *queuepb.Message) JobInfo[V] {
+	record := jobRecord(m)
+	state := nameOf(jobStates, m.State)
+	if state == JobDead && record.ID == "" {
+		record.ID = deadLetterPrefix + strconv.FormatUint(m.DeadLetterId, 10)
+	}
 	return JobInfo[V]{
-		decode(o, q.codec, m.Value), int(m.Priority), jobRecord(m), nameOf(jobStates, m.State),
+		decode(o, q.codec, m.Value), int(m.Priority), record, state,
 		duration(m.GetAgeMs()), duration(m.GetDueInMs()), duration(m.GetTtlLeftMs()), m.Worker, m.DeadLetterId,
 	}
 }
@@ -37,13 +54,30 @@ func (q *Queue[V]) jobInfo(o *operation, m *queuepb.Message) JobInfo[V] {
 func (q *Queue[V]) Job(ctx context.Context, id string) (JobInfo[V], bool, error) {
 	o := q.plain(ctx)
 	m := read[queuepb.GetResponse](o, "Get", &queuepb.GetRequest{Primitive: o.ref, Id: id}).Message
+	if m == nil && o.err == nil {
+		m = findDeadLetter(o, id)
+	}
 	if m == nil {
 		return JobInfo[V]{}, false, o.failure()
 	}
 	return q.jobInfo(o, m), true, o.failure()
 }
 
-// Jobs lists the messages in a state. Options: [Limit].
+// findDeadLetter returns nil unless the ID has the number of a dead letter.
+func findDeadLetter(o *operation, id string) *queuepb.Message {
+	number, ok := deadLetterNumber(id)
+	if !ok {
+		return nil
+	}
+	for m, err := range messagesIn(JobDead)(o) {
+		if err == nil && m.DeadLetterId == number {
+			return m
+		}
+	}
+	return nil
+}
+
+// Jobs lists the messages in a state, the ready ones in the order of their delivery. Options: [Limit].
 func (q *Queue[V]) Jobs(ctx context.Context, state JobState, options ...Option) iter.Seq2[JobInfo[V], error] {
 	o := q.begin(ctx, options, optLimit)
 	if !slices.Contains(jobStates[1:], state) {
@@ -66,31 +100,58 @@ func messagesIn(state JobState) func(*operation) iter.Seq2[*queuepb.Message, err
 func (q *Queue[V]) Cancel(ctx context.Context, id string, options ...Option) (JobState, error) {
 	o := q.beginWrite(ctx, options, 0)
 	response := write[queuepb.CancelResponse](o, "Cancel", &queuepb.CancelRequest{Primitive: o.ref, Id: id})
-	return result(o, nameOf(jobStates, response.Previous))
+	previous := nameOf(jobStates, response.Previous)
+	if previous == "" && o.err == nil {
+		previous = redriveDeadLetter(o, id, true)
+	}
+	return result(o, previous)
 }
 
 // Retry makes a delayed, retrying or dead message ready. It returns the state that the message had, or "" if there is none.
 func (q *Queue[V]) Retry(ctx context.Context, id string, options ...Option) (JobState, error) {
 	o := q.beginWrite(ctx, options, 0)
 	response := write[queuepb.RetryResponse](o, "Retry", &queuepb.RetryRequest{Primitive: o.ref, Id: id})
-	return result(o, nameOf(jobStates, response.Previous))
+	previous := nameOf(jobStates, response.Previous)
+	if previous == "" && o.err == nil {
+		previous = redriveDeadLetter(o, id, false)
+	}
+	return result(o, previous)
 }
 
-// QueueSummary has the number of messages in each [JobState].
-type QueueSummary struct {
+// redriveDeadLetter returns JobDead if the ID had the number of a dead letter, and otherwise "".
+func redriveDeadLetter(o *operation, id string, discard bool) JobState {
+	number, ok := deadLetterNumber(id)
+	if !ok {
+		return ""
+	}
+	request := &queuepb.RedriveOneRequest{Primitive: o.ref, Discard: discard, DeadLetterId: number}
+	if write[queuepb.RedriveResponse](o, "RedriveOne", request).Moved == 0 {
+		return ""
+	}
+	return JobDead
+}
+
+// QueueStatus has the number of messages in each [JobState], and how the deliveries have ended.
+type QueueStatus struct {
 	Ready, Delayed, Running, Retrying, Dead int
 	// Waiting counts the requests that wait for a message.
 	Waiting int
 	// OldestReadyAge is 0 if no message is ready, or the time is unknown.
 	OldestReadyAge time.Duration
+	// Suspects counts the ready messages that have timed out together with others, and are now delivered separately.
+	Suspects int
+	Outcomes DeliveryCounts
+	Paused   bool
 }
 
-// Summary is like Status, but separates the retrying messages from the delayed ones, and has the age of the backlog.
-func (q *Queue[V]) Summary(ctx context.Context) (QueueSummary, error) {
+// Status returns the state of the queue.
+func (q *Queue[V]) Status(ctx context.Context) (QueueStatus, error) {
 	o := q.plain(ctx)
 	s := read[queuepb.LenResponse](o, "Len", &queuepb.LenRequest{Primitive: o.ref})
-	return result(o, QueueSummary{
-		int(s.Ready), int(s.Delayed - s.Retrying), int(s.Received), int(s.Retrying), int(s.Dead), int(s.Waiting),
-		duration(s.GetOldestReadyAgeMs()),
+	return result(o, QueueStatus{
+		// The protocol counts a retrying message as delayed, too.
+		Ready: int(s.Ready), Delayed: int(s.Delayed - s.Retrying), Running: int(s.Received), Retrying: int(s.Retrying), Dead: int(s.Dead),
+		Waiting: int(s.Waiting), OldestReadyAge: duration(s.GetOldestReadyAgeMs()),
+		Suspects: int(s.Suspects), Outcomes: deliveryCounts(s.Outcomes), Paused: s.Paused,
 	})
 }

@@ -94,7 +94,7 @@ func TestWorkerAbandonsAtMost100Functions(t *testing.T) {
 	expect.Eventually(func() bool { return expect.Must(queue.Status(ctx)).Dead >= 121 })
 	stop()
 	expect.OK(expect.Receive(ended))
-	expect.Equal(expect.Must(queue.Status(ctx)), synod.QueueStatus{Ready: 7, Dead: 121})
+	expect.Equal(counts(ctx, queue), synod.QueueStatus{Ready: 7, Dead: 121})
 }
 
 func TestCanceledJobCountsOnlyIfItAcknowledges(t *testing.T) {
@@ -112,7 +112,7 @@ func TestCanceledJobCountsOnlyIfItAcknowledges(t *testing.T) {
 			}
 			return nil
 		}, synod.GracePeriod(0), synod.CleanupTime(time.Hour), synod.MaxDeliveries(1)))
-		expect.Equal(expect.Must(queue.Status(ctx)), synod.QueueStatus{Ready: ready})
+		expect.Equal(counts(ctx, queue), synod.QueueStatus{Ready: ready})
 	}
 }
 

@@ -85,7 +85,7 @@ func TestOutageDoesNotExceedConcurrency(t *testing.T) {
 	expect.OK(queue.Push(ctx, nil))
 	expect.Eventually(func() bool { return logs.has("job abandoned") })
 	time.Sleep(time.Second) // The job takes this much longer than its cleanup time.
-	expect.Equal(expect.Must(queue.Status(ctx)), synod.QueueStatus{Ready: 2})
+	expect.Equal(counts(ctx, queue), synod.QueueStatus{Ready: 2})
 	f.release <- true
 	expect.Receive(f.started)
 	stop()

@@ -59,7 +59,7 @@ func withInboxes(t *testing.T, timeout time.Duration, test func(context.Context,
 		ctx, client := start(t)
 		queue, in := synod.QueueOf(client, "q", synod.Text), &inbox{jobs: make(chan job, 100)}
 		in.push = func(values ...string) { expect.Must(queue.PushAll(ctx, values)) }
-		in.held = func() int { s := expect.Must(queue.Status(ctx)); return s.Received + s.Delayed }
+		in.held = func() int { s := expect.Must(queue.Status(ctx)); return s.Running + s.Delayed + s.Retrying }
 		in.remove = func() { expect.Must(queue.Clear(ctx)) }
 		in.work = func(ctx context.Context, options ...synod.Option) <-chan error {
 			f := func(ctx context.Context, m *synod.Message[string]) error { return in.run(ctx, m.Value, m.Deliveries) }
@@ -184,7 +184,7 @@ func TestWorkerRejectsUndecodableMessageAndLetsJobsSettle(t *testing.T) {
 		defer stop()
 		return m.Ack(ctx)
 	}, synod.RetryDelay(time.Hour)))
-	expect.Equal(expect.Must(queue.Status(ctx)), synod.QueueStatus{Delayed: 1})
+	expect.Equal(counts(ctx, queue), synod.QueueStatus{Retrying: 1})
 	expect.True(logs.has("job failed") && !logs.has("secret") && !logs.has("cannot settle"), logs)
 }
 

@@ -12,7 +12,7 @@ import {
   type Leadership,
   type LocalCopy,
   Never,
-  type RunningJob,
+  type Job,
   SynodError,
   type Watch,
   type WorkOptions,
@@ -70,7 +70,7 @@ const running = new Map<number, AbortController>();
 /** Ends the latest call of a leader's function, by its ID, or of a worker's function, by its ID and the value. */
 const calls = new Map<string, (order: Request) => void>();
 
-type Job = RunningJob<{ value: string; deliveries: number; id?: string; headers: ReadonlyMap<string, unknown> }>;
+type AnyJob = Job<{ value: string; deliveries: number; id?: string; headers: ReadonlyMap<string, unknown> }>;
 
 function print(line: object): void {
   console.log(
@@ -133,7 +133,7 @@ function finish({ fail, how = fail ? "error" : "ok", text = "the job has failed"
   throw wrap ? new Error("wrapped", { cause }) : cause;
 }
 
-async function runJob(client: Client, request: Request, job: Job): Promise<void> {
+async function runJob(client: Client, request: Request, job: AnyJob): Promise<void> {
   const [{ id }, { value, deliveries }] = [request, job];
   if (request.mode === "auto") {
     print({ id, done: value, deliveries });

@@ -240,6 +240,6 @@ func (q *Queue) Len(ctx context.Context) (int, error) {
 
 // Values returns all values in order, without removing them.
 func (q *Queue) Values(ctx context.Context) ([][]byte, error) {
-	messages, err := synod.Collect(q.queue.Peek(ctx))
-	return convert(messages, func(m synod.QueuedMessage[[]byte]) []byte { return m.Value }), wrap(err)
+	messages, err := synod.Collect(q.queue.Jobs(ctx, synod.JobReady))
+	return convert(messages, func(m synod.JobInfo[[]byte]) []byte { return m.Value }), wrap(err)
 }

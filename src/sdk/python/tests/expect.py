@@ -46,3 +46,10 @@ def connect_briefly(**arguments: Any) -> None:
             if error.code is not synod.Code.TIMEOUT:
                 raise
     pytest.fail("no attempt has ended")
+
+
+def counts(queue: synod.Queue) -> dict[str, int]:
+    """Returns the numbers of messages and of waiting requests, except those that are 0."""
+    status = queue.status()
+    names = "ready", "delayed", "running", "retrying", "dead", "waiting"
+    return {name: number for name in names if (number := getattr(status, name))}

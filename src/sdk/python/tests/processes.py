@@ -93,16 +93,16 @@ def interrupted() -> None:
     assert election.term().leader is None
 
     def job(message: synod.Message, canceled: synod.Stop) -> None:
-        eventually(lambda: jobs.info().received == 3)
+        eventually(lambda: jobs.status().running == 3)
         interrupt()
-        eventually(lambda: jobs.info().ready == 2)
+        eventually(lambda: jobs.status().ready == 2)
         interrupt()
         canceled.wait()
 
     jobs.push(*"abc")
     with pytest.raises(KeyboardInterrupt):
         jobs.work(job, prefetch=2, grace=600)
-    assert [message.deliveries for message in jobs.messages()] == [1, 0, 0]
+    assert [message.record.deliveries for message in jobs.jobs("ready")] == [1, 0, 0]
 
 
 if __name__ == "__main__":

@@ -70,7 +70,7 @@ def test_canceled_calls_and_dropped_streams_leak_nothing(run: Run, synod_client:
     synod_client.map("users").put("a", "")
 
     def waiting() -> tuple[int, int, int]:
-        return len(lock.info().queue), jobs.info().waiting, len(election.term().queue)
+        return len(lock.info().queue), jobs.status().waiting, len(election.term().queue)
 
     async def scenario(client: aio.Client) -> None:
         await client.counter("hits").increment()

@@ -47,7 +47,7 @@ def test_hung_job_dies_without_a_second_call(synod_client: Client) -> None:
     jobs = synod_client.queue("jobs")
     jobs.push("", id="a")
     with working(jobs, time_limit=0.02, cleanup_time=0, retry_delay=0, max_deliveries=3) as (deaf, _):
-        eventually(lambda: jobs.info().dead)
+        eventually(lambda: jobs.status().dead)
         record = jobs.job("a").record
         assert (deaf.started.qsize(), record.deliveries, "an earlier call" in record.last_error) == (1, 3, True)
 
@@ -57,7 +57,7 @@ def test_job_of_a_running_call_is_postponed_without_a_time_limit(synod_client: C
     jobs.push("", id="a")
     with working(jobs, concurrency=2, max_deliveries=2) as (deaf, _):
         deaf.next()[0].reject()
-        eventually(lambda: jobs.info().delayed)
+        eventually(lambda: jobs.status().delayed)
         assert deaf.started.empty()
         deaf.ends.release()
         jobs.retry("a")
@@ -76,7 +76,7 @@ def test_delivery_waits_for_the_earlier_call_or_the_stop(synod_client: Client) -
         second.reject()
         eventually(lambda: jobs.job("a").record.deliveries == 3)
         stop.set()
-        eventually(lambda: jobs.info().ready)
+        eventually(lambda: jobs.status().ready)
         assert (jobs.job("a").record.deliveries, deaf.started.empty()) == (2, True)
 
 
@@ -96,7 +96,7 @@ def test_outage_does_not_exceed_the_concurrency(
         jobs.push("b")
         eventually(lambda: "abandoned" in caplog.text)
         time.sleep(1)  # The job takes this much longer than its cleanup time.
-        assert (deaf.started.empty(), jobs.info().ready) == (True, 2)
+        assert (deaf.started.empty(), jobs.status().ready) == (True, 2)
         deaf.ends.release()
         deaf.next()
 
@@ -118,7 +118,7 @@ def test_worker_without_a_cleanup_limit_outlasts_its_client(synod_group: Group, 
     with working(client.queue("jobs"), cleanup_time=None) as (deaf, worker):
         deaf.next()
         client.close()
-        eventually(lambda: jobs.info().ready)
+        eventually(lambda: jobs.status().ready)
         assert not worker.done()
         deaf.ends.release()
         with fails("CANCELLED", "closed"):

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from expect import PATIENCE, Run, eventually, fails
+from expect import PATIENCE, Run, counts, eventually, fails
 from proxy import Proxy
 
 import synod
@@ -34,17 +34,17 @@ def test_exit_in_a_job_is_a_failure(run: Run, synod_client: Client, caplog: pyte
     jobs.work(parse, stop=stop)
     stop = Stop()
     run(lambda client: client.queue("jobs").work(parse, stop=stop))
-    assert jobs.info() == synod.QueueInfo(ready=0, delayed=0, received=0, dead=2, waiting=0)
+    assert counts(jobs) == {"dead": 2}
     assert caplog.text.count('delivery 1 from queue "jobs" failed: SystemExit') == caplog.text.count("in parse") == 2
 
 
 def test_stop_uses_no_delivery(synod_client: Client) -> None:
     jobs, stop = one_chance(synod_client, "a"), Stop()
     jobs.work(lambda _, canceled: (stop.set(), canceled.wait()), grace=0, stop=stop)
-    assert jobs.info() == synod.QueueInfo(ready=1, delayed=0, received=0, dead=0, waiting=0)
+    assert counts(jobs) == {"ready": 1}
     stop = Stop()
     jobs.work(lambda message, canceled: (stop.set(), canceled.wait(), message.ack()), grace=0, stop=stop)
-    assert jobs.info() == synod.QueueInfo(ready=0, delayed=0, received=0, dead=0, waiting=0)
+    assert counts(jobs) == {}
 
 
 def test_closing_the_client_uses_no_delivery(synod_group: Group, synod_client: Client) -> None:
@@ -55,7 +55,7 @@ def test_closing_the_client_uses_no_delivery(synod_group: Group, synod_client: C
             eventually(lambda: lock.info().queue)
         with fails("CANCELLED", "closed"):
             worker.result()
-    assert (jobs.info().ready, jobs.info().dead) == (1, 0)
+    assert (jobs.status().ready, jobs.status().dead) == (1, 0)
 
 
 def test_cut_off_job_is_canceled_by_the_clock(proxy: Proxy, synod_client: Client) -> None:
@@ -100,7 +100,7 @@ def test_blocking_wait_ends_with_its_function(synod_client: Client, kind: str) -
         client.election("scheduler").lead("a", lead, stop=stop)
         assert cleanups == [(True, [])]
         eventually(lambda: not client.lock("taken").info().queue and not client.election("led").term().queue)
-        eventually(lambda: not client.queue("empty").info().waiting)
+        eventually(lambda: not client.queue("empty").status().waiting)
 
 
 def test_leader_campaigns_again_after_a_wrapped_loss_and_resigns_at_an_exit(run: Run, synod_client: Client) -> None:
@@ -127,10 +127,10 @@ def test_hung_jobs_free_their_slots_up_to_a_limit(synod_client: Client, monkeypa
         options = {"time_limit": 0.05, "cleanup_time": 0, "stop": stop}
         worker = pool.submit(jobs.work, lambda message, _: ends[message.value].wait(), **options)
         try:
-            eventually(lambda: jobs.info().dead >= 2)
-            assert jobs.info() == synod.QueueInfo(ready=1, delayed=0, received=0, dead=2, waiting=0)
+            eventually(lambda: jobs.status().dead >= 2)
+            assert counts(jobs) == {"ready": 1, "dead": 2}
             ends[b"b"].set()
-            eventually(lambda: jobs.info().dead == 3)
+            eventually(lambda: jobs.status().dead == 3)
             stop.set()
             worker.result(PATIENCE)
         finally:
@@ -149,7 +149,7 @@ def test_stopped_worker_abandons_a_task_that_ignores_its_cancellation(run: Run, 
             await asyncio.Event().wait()
 
     run(lambda client: client.queue("jobs").work(job, grace=0, cleanup_time=0.05, stop=stop))
-    assert jobs.info() == synod.QueueInfo(ready=1, delayed=0, received=0, dead=0, waiting=0)
+    assert counts(jobs) == {"ready": 1}
 
 
 def test_hung_leader_is_abandoned_after_its_time_limit(synod_client: Client) -> None:

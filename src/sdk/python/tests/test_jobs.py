@@ -3,7 +3,7 @@
 import json
 from concurrent.futures import ThreadPoolExecutor
 
-from expect import PATIENCE, eventually, fails
+from expect import PATIENCE, counts, eventually, fails
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from proxy import Proxy
@@ -11,6 +11,8 @@ from test_programs import output
 
 import synod
 from synod import Client, Stop
+from synod._core import records
+from synod._wire import queue_pb2
 from synod.testing import Group
 
 TRACER = TracerProvider(shutdown_on_exit=False).get_tracer("synod")
@@ -34,7 +36,7 @@ def test_job_is_found_retried_and_canceled_by_its_id(synod_client: Client) -> No
         assert jobs.enqueue([1], id="a", headers={"to": "é"}, delay=600) == synod.Enqueued("a", duplicate)
     job = jobs.job("a")
     assert (job.value, job.state, job.record.headers, 0 < job.due_in <= 601) == ([1], "delayed", {"to": "é"}, True)
-    assert (jobs.retry("a"), jobs.summary().oldest_ready_age is not None) == ("delayed", True)
+    assert (jobs.retry("a"), jobs.status().oldest_ready_age is not None) == ("delayed", True)
     (message,) = jobs.receive()
     assert (message.id, message.headers, message.record.pushed) == ("a", {"to": "é"}, job.record.pushed)
     assert (jobs.cancel("a"), jobs.cancel("a"), jobs.retry("a"), jobs.job("a")) == ("running", None, None, None)
@@ -57,10 +59,10 @@ def test_answers_are_recorded_in_a_queue(synod_client: Client) -> None:
     jobs = synod_client.queue("jobs")
     jobs.push(*ANSWERS)
     answer_each(jobs, retry_delay=200)
-    assert jobs.summary() == synod.QueueSummary(ready=0, delayed=1, running=0, retrying=1, dead=1, waiting=0)
+    assert counts(jobs) == {"delayed": 1, "retrying": 1, "dead": 1}
     (later,), (never,), (failed,) = map(jobs.jobs, ("delayed", "dead", "retrying"))
     assert (later.record.deliveries, later.record.excused, later.record.last_error) == (1, 1, None)
-    assert (never.record.last_failure.cause, jobs.redrive_one(never.dead_letter_id)) == ("terminated", True)
+    assert (never.record.last_failure.cause, jobs.retry(never.record.id)) == ("terminated", "dead")
     assert (failed.worker, failed.record.last_error) == ("pod-0", "RuntimeError; caused by KeyError: 'street'")
 
 
@@ -81,10 +83,10 @@ def test_lost_response_uses_no_delivery(proxy: Proxy, synod_client: Client) -> N
     jobs = synod_client.queue("jobs")
     with synod.connect(proxy.address, application=synod_client.application) as client, ThreadPoolExecutor() as pool:
         received = pool.submit(client.queue("jobs").receive, wait=PATIENCE, visibility=600)
-        eventually(lambda: jobs.info().waiting)
+        eventually(lambda: jobs.status().waiting)
         proxy.replies = False
         jobs.push("a")
-        eventually(lambda: jobs.info().received)
+        eventually(lambda: jobs.status().running)
         proxy.reset()
         assert [message.deliveries for message in received.result()] == [1]
 
@@ -126,6 +128,10 @@ def test_group_at_level_5_records_answers_and_rejects_a_newer_feature() -> None:
         assert [job.value for state in states for job in jobs.jobs(state)] == [b"later", b"never", b"error"]
         with fails("NOT_SUPPORTED", "needs Synod 0.1.3 or later"):
             client.stream("orders").configure(synod.StreamOptions(max_messages=1, discard_old=True))
+
+
+def test_dead_letter_without_id_is_listed_by_its_number() -> None:
+    assert records.info(queue_pb2.Message(state="MESSAGE_STATE_DEAD", dead_letter_id=7)).record.id == "@dead-7"
 
 
 def test_example(synod_group: Group) -> None:

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
-from expect import PATIENCE, Run, eventually, fails, take
+from expect import PATIENCE, Run, counts, eventually, fails, take
 from proxy import Proxy
 
 import synod
@@ -108,14 +108,16 @@ def test_stopped_worker_finishes_its_jobs_and_returns_the_others_uncounted(synod
     jobs.push(*"abcdefgh")
 
     def job(message: synod.Message, canceled: Stop) -> None:
-        eventually(lambda: jobs.info().received == 5)
+        eventually(lambda: jobs.status().running == 5)
         both.wait(PATIENCE)
         stop.set()
-        eventually(lambda: jobs.info().ready == 6)
+        eventually(lambda: jobs.status().ready == 6)
 
     jobs.work(job, concurrency=2, prefetch=3, grace=PATIENCE, stop=stop)
-    assert [(message.value.decode(), message.deliveries) for message in jobs.messages()] == [(v, 0) for v in "cdefgh"]
-    assert jobs.info() == synod.QueueInfo(ready=6, delayed=0, received=0, dead=0, waiting=0)
+    assert [(message.value.decode(), message.record.deliveries) for message in jobs.jobs("ready")] == [
+        (v, 0) for v in "cdefgh"
+    ]
+    assert counts(jobs) == {"ready": 6}
 
 
 def test_worker_backs_off_after_failures_and_invalid_values(synod_client: Client) -> None:
@@ -127,13 +129,13 @@ def test_worker_backs_off_after_failures_and_invalid_values(synod_client: Client
         starts.append(time.monotonic())
         if message.deliveries < 3:
             raise KeyError
-        eventually(lambda: jobs.info().dead)
+        eventually(lambda: jobs.status().dead)
         stop.set()
 
     jobs.work(job, concurrency=2, retry_delay=0.2, stop=stop)
     assert (len(starts), starts[1] - starts[0] >= 0.15, starts[2] - starts[1] >= 0.3) == (3, True, True)
-    assert [message.value for message in synod_client.queue("jobs").messages(dead=True)] == [b"{oops"]
-    assert jobs.info() == synod.QueueInfo(ready=0, delayed=0, received=0, dead=1, waiting=0)
+    assert [message.value for message in synod_client.queue("jobs").jobs("dead")] == [b"{oops"]
+    assert counts(jobs) == {"dead": 1}
 
 
 def test_running_and_waiting_messages_are_extended_while_the_loop_blocks(run: Run, synod_client: Client) -> None:
@@ -177,7 +179,7 @@ def test_worker_cancels_a_lost_job_and_those_after_the_grace_period(run: Run, ca
         worker.cancel()
         await asyncio.wait([worker])
         assert (worker.cancelled(), events.get_nowait()) == (True, "canceled")
-        assert [(message.value, message.deliveries) async for message in jobs.messages()] == [(b"b", 1)]
+        assert [(message.value, message.record.deliveries) async for message in jobs.jobs("ready")] == [(b"b", 1)]
 
     run(scenario)
     assert 'lost a message of queue "jobs"' in caplog.text
@@ -187,11 +189,11 @@ def test_worker_continues_after_a_broken_connection(proxy: Proxy, synod_client: 
     jobs, stop = synod_client.queue("jobs"), Stop()
     with synod.connect(proxy.address, application=synod_client.application) as client, ThreadPoolExecutor() as pool:
         worker = pool.submit(client.queue("jobs").work, lambda *_: stop.set(), visibility=3, stop=stop)
-        eventually(lambda: jobs.info().waiting)
+        eventually(lambda: jobs.status().waiting)
         proxy.reset()
         jobs.push("a")
         worker.result()
-    assert jobs.info() == synod.QueueInfo(ready=0, delayed=0, received=0, dead=0, waiting=0)
+    assert counts(jobs) == {}
 
 
 def test_wrong_option_or_source_is_named(synod_client: Client) -> None:

@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from expect import PATIENCE, eventually, fails, take
+from expect import PATIENCE, counts, eventually, fails, take
 
 import synod
 from synod import Client
@@ -19,7 +19,7 @@ def test_queue(synod_client: Client) -> None:
     )
     event = take(changes)
     assert (event.kind, event.count) == ("pushed", 3)
-    assert [message.value for message in jobs.messages()] == [b"urgent", b"a", b"b", b"c"]
+    assert [message.value for message in jobs.jobs("ready")] == [b"urgent", b"a", b"b", b"c"]
     assert (jobs.pop(back=True), jobs.move_to("other"), synod_client.queue("other").pop()) == (
         [b"c"],
         b"urgent",
@@ -30,8 +30,8 @@ def test_queue(synod_client: Client) -> None:
     assert (first.value, first.ack(), first.ack()) == (b"a", True, False)
     with pytest.raises(KeyError), second:
         raise KeyError
-    assert jobs.info() == synod.QueueInfo(ready=0, delayed=1, received=0, dead=1, waiting=0)
-    assert [message.value for message in jobs.messages(dead=True)] == [b"b"]
+    assert counts(jobs) == {"delayed": 1, "dead": 1}
+    assert [message.value for message in jobs.jobs("dead")] == [b"b"]
     assert (jobs.redrive(), jobs.clear(), jobs.receive(), jobs.receive(wait=0.05)) == (1, 2, [], [])
 
 
@@ -39,7 +39,7 @@ def test_receive_waits_for_a_message(synod_client: Client) -> None:
     jobs = synod_client.queue("jobs")
     with ThreadPoolExecutor() as pool:
         received = pool.submit(jobs.receive, wait=PATIENCE)
-        eventually(lambda: jobs.info().waiting)
+        eventually(lambda: jobs.status().waiting)
         jobs.push("a")
         assert [message.value for message in received.result()] == [b"a"]
 
@@ -51,7 +51,7 @@ def test_consumer_gets_only_the_messages_that_it_asks_for(synod_client: Client) 
         for expected in (b"a", b"b", b"c"):
             with take(messages) as message:
                 assert message.value == expected
-    assert (jobs.info().received, jobs.pop(5)) == (0, [b"d", b"e"])
+    assert (jobs.status().running, jobs.pop(5)) == (0, [b"d", b"e"])
 
 
 def test_stream(synod_client: Client) -> None:
@@ -96,13 +96,11 @@ def test_messages_are_settled_by_their_receipts(synod_client: Client) -> None:
     a, b, c, d = (message.receipt for message in jobs.receive(4, max_deliveries=1))
     jobs.extend(a, 60)
     assert (jobs.ack(a, b), jobs.ack(a), jobs.reject(c, d)) == (2, 0, 2)
-    first, second = (letter.dead_letter_id for letter in jobs.messages(dead=True))
-    assert (jobs.redrive_one(second), jobs.redrive_one(first, discard=True), jobs.redrive_one(first)) == (
-        True,
-        True,
-        False,
-    )
-    assert (jobs.pop(5), jobs.info().dead) == ([b"d"], 0)
+    first, second = (f"@dead-{letter.dead_letter_id}" for letter in jobs.jobs("dead"))
+    assert jobs.job(second).value == b"d"
+    assert (jobs.retry(second), jobs.cancel(first), jobs.retry(first), jobs.job(first)) == ("dead", "dead", None, None)
+    assert jobs.retry(f"@dead-{2**64}") is None
+    assert (jobs.pop(5), jobs.status().dead) == ([b"d"], 0)
 
     billing = orders.create_consumer("billing")
     orders.publish_all(*(synod.NewMessage(subject, "") for subject in "abcde"))

@@ -55,7 +55,7 @@ def test_lazy_worker_warns_until_its_group_responds(
     with monkeypatch.context() as patch:
         patch.setattr(connection, "_REDIRECTIONS", [])
         asyncio.run(scenario())
-    assert synod_client.queue("jobs").info().ready == 0
+    assert synod_client.queue("jobs").status().ready == 0
 
 
 @pytest.mark.parametrize("name", ["test", "own"])

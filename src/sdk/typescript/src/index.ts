@@ -14,8 +14,6 @@ export type {
   Delivery,
   FailedMessage,
   PendingMessage,
-  ReceivedDelivery,
-  StreamConsumer,
   StreamMessage,
 } from "./primitives/consumer.js";
 export type { Counter } from "./primitives/counter.js";
@@ -74,17 +72,12 @@ export type {
 export type {
   DeliveryOptions,
   Enqueued,
-  PeekedMessage,
   PushOptions,
   Queue,
-  QueueActivity,
   QueueEvent,
   QueueMessage,
   QueueOptions,
   QueueStatus,
-  QueueSummary,
-  ReceivedMessage,
-  RecordedMessage,
 } from "./primitives/queue.js";
 export type { WaitOptions } from "./primitives/receiving.js";
 export type {
@@ -122,7 +115,7 @@ export type {
 } from "./primitives/stream.js";
 export type { Value, ValueEvent } from "./primitives/value.js";
 export type { Versioned, Written } from "./primitives/versioned.js";
-export type { Job, RunningJob, WorkOptions } from "./primitives/worker.js";
+export type { Job, WorkOptions } from "./primitives/worker.js";
 export type { Hold } from "./protocol/holds.js";
 export type { Logger } from "./protocol/logging.js";
 export type { Bytes, Integer } from "./protocol/messages.js";

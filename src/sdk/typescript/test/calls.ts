@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
-import type { Client, Queue, ReceivedMessage, RecordedMessage, WorkOptions } from "synod-client";
+import type { Client, WorkOptions } from "synod-client";
 import { aborted, block, equal, Log, pluck, scenario, some, take, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
@@ -40,7 +40,7 @@ async function sourceOf(client: Client, kind: string): Promise<Source> {
     return {
       add: (value) => queue.push(value),
       work: (handle, options) => queue.work(handle, { ...options, visibilityMs: TIMEOUT_MS, maxDeliveries: 1 }),
-      counts: () => queue.status().then(({ received, dead, waiting }) => ({ held: received, dead, waiting })),
+      counts: () => queue.status().then(({ running, dead, waiting }) => ({ held: running, dead, waiting })),
     };
   }
   const stream = client.stream("s");
@@ -164,17 +164,4 @@ scenario("a worker without a cleanup limit outlasts its client", async (observer
   equal(await Promise.race([worker, Promise.resolve("waits")]), "waits");
   call.end();
   await worker;
-});
-
-scenario("a fake of a queue can return messages without a record", async (client) => {
-  const queue = client.queue("q");
-  await queue.pushMany(["a", "b"]);
-  const real: { receive(): Promise<RecordedMessage<string> | undefined> } = queue;
-  const plain: ReceivedMessage<string> = some(await real.receive());
-  const fake: Pick<Queue<string>, "receive" | "receiveMany"> = {
-    receive: () => Promise.resolve(plain),
-    receiveMany: () => Promise.resolve([plain]),
-  };
-  const second: Awaited<ReturnType<Queue<string>["receive"]>> = await queue.receive({ waitMs: 1 });
-  equal([(await fake.receive())?.value, second?.record.deliveries], ["a", 1]);
 });

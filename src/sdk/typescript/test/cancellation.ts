@@ -37,8 +37,10 @@ const publish: Case["prepare"] = async (client, name) => {
   await client.stream(name).publishMany(["a", "b", "c"].map((value) => ({ subject: "s", value })));
 };
 const queueIsUntouched: Case["isClean"] = async (client, name) => {
-  const { received, waiting } = await client.queue(name).status();
-  return received + waiting === 0 && (await take(client.queue(name).peek())).every(({ deliveries }) => !deliveries);
+  const { running, waiting } = await client.queue(name).status();
+  return (
+    running + waiting === 0 && (await take(client.queue(name).jobs("ready"))).every(({ record }) => !record.deliveries)
+  );
 };
 /** Takes the messages that are ready, until none is left. */
 const consumerIsUntouched: Case["isClean"] = async (client, name) => {
@@ -168,7 +170,7 @@ scenario("close ends the calls that wait, and cleans up after them", async (obse
       (await observer.lock("l").status()).waiters.length,
       (await observer.election("e").get()).queue.length,
       (await observer.queue("q").status()).waiting,
-      (await observer.queue("full").status()).received,
+      (await observer.queue("full").status()).running,
     ].join();
   await until(async () => (await held()) === "1,1,1,2");
   await Promise.all([client.close(), ended]);

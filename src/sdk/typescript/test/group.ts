@@ -5,7 +5,14 @@ import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { after, test, type TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { type Client, type ConnectOptions, type ErrorCode, isSynodError, type SynodError } from "synod-client";
+import {
+  type Client,
+  type ConnectOptions,
+  type ErrorCode,
+  isSynodError,
+  type Queue,
+  type SynodError,
+} from "synod-client";
 import { startGroup } from "synod-client/testing";
 
 /** Generous, for a busy machine. */
@@ -107,4 +114,11 @@ export function some<T>(value: T | undefined): T {
 
 export function pluck<T, K extends keyof T>(items: T[], key: K): T[K][] {
   return items.map((item) => item[key]);
+}
+
+/** The numbers of jobs and of waiting requests, except those that are 0. */
+export async function counts<T>(queue: Queue<T>): Promise<Record<string, number>> {
+  const { ready, delayed, running, retrying, dead, waiting } = await queue.status();
+  const all = Object.entries({ ready, delayed, running, retrying, dead, waiting });
+  return Object.fromEntries(all.filter(([, number]) => number > 0));
 }

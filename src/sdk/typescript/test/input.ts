@@ -100,7 +100,7 @@ scenario("a misspelled option is rejected with the allowed ones, before any effe
     () => queue.receive(typo),
     () => queue.consume(typo),
     () => queue.work(work, typo),
-    () => take(queue.peek(typo)),
+    () => take(queue.jobs("ready", typo)),
     () => stream.publish("s", "", typo),
     () => stream.publishMany([{ subject: "s", value: "", header: [] } as never]),
     () => stream.follow(typo),

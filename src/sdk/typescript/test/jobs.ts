@@ -2,8 +2,13 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { json, Later, Never } from "synod-client";
+import { create } from "@bufbuild/protobuf";
+import { json, Later, Never, text } from "synod-client";
+import { Values } from "#internal/codecs.js";
+import { MessageState } from "#internal/gen/synod/primitive/v1/reference_pb.js";
+import { MessageSchema } from "#internal/gen/synod/queue/v1/queue_pb.js";
 import { ErrorCode, type Error as WireError } from "#internal/gen/synod/types/v1/types_pb.js";
+import { toJob } from "#internal/primitives/records.js";
 import { fromWire } from "#internal/protocol/failure.js";
 import { aborted, equal, fails, PATIENCE_MS, pluck, scenario, some, take, until } from "./group.js";
 import { Proxy } from "./proxy.js";
@@ -47,7 +52,7 @@ scenario("a job is found in each state, and can be retried or canceled", async (
     },
     { name: "w", retryDelayMs: LONG_MS, signal: stop.signal },
   );
-  await until(() => queue.summary().then((summary) => states.every((state) => summary[state] === 1)));
+  await until(() => queue.status().then((status) => states.every((state) => status[state] === 1)));
   const jobs = (await Promise.all(states.map((state) => take(queue.jobs(state))))).flat();
   equal(
     jobs.map(({ record }) => [record.id, record.excused, record.lastError, record.lastFailure?.cause]),
@@ -59,8 +64,8 @@ scenario("a job is found in each state, and can be retried or canceled", async (
       ["ready", 0, undefined, undefined],
     ],
   );
-  equal([pluck(jobs, "state"), jobs[3]?.worker, (await queue.status()).delayed], [states, "w", 2]);
-  assert.ok(some(jobs[1]?.dueInMs) > LONG_MS / 2 && (await queue.summary()).oldestReadyAgeMs !== undefined);
+  equal([pluck(jobs, "state"), jobs[3]?.worker, (await queue.status()).delayed], [states, "w", 1]);
+  assert.ok(some(jobs[1]?.dueInMs) > LONG_MS / 2 && (await queue.status()).oldestReadyAgeMs !== undefined);
   stop.abort();
   await worker;
   equal(
@@ -118,8 +123,16 @@ scenario("the messages of a lost response use up no delivery", async (client, co
 
 test("an unsupported request names the version to install", () => {
   const messageOf = (code: ErrorCode): string => fromWire({ code, message: "no" } as WireError).message;
-  equal(messageOf(ErrorCode.NOT_SUPPORTED), "no (this client needs Synod 0.1.3 or later on all nodes, at feature level 5 or higher)");
+  equal(
+    messageOf(ErrorCode.NOT_SUPPORTED),
+    "no (this client needs Synod 0.1.3 or later on all nodes, at feature level 5 or higher)",
+  );
   equal(messageOf(ErrorCode.INVALID), "no");
+});
+
+test("a dead letter without an ID is listed by its number", () => {
+  const stored = create(MessageSchema, { state: MessageState.DEAD, deadLetterId: 7n });
+  equal(toJob(stored, new Values(text, "q")).record.id, "@dead-7");
 });
 
 scenario("a pause outlasts options, and deliveries are counted", async (client) => {
@@ -128,10 +141,11 @@ scenario("a pause outlasts options, and deliveries are counted", async (client) 
   await queue.configure(options);
   await queue.configure({});
   await queue.push("a");
-  equal([await queue.options(), await queue.receive(), (await queue.activity()).paused], [options, undefined, true]);
+  equal([await queue.options(), await queue.receive(), (await queue.status()).paused], [options, undefined, true]);
   equal([await queue.resume(), await some(await queue.receive()).ack()], [true, true]);
   const outcomes = { succeeded: 1, failed: 0, timedOut: 0, expired: 0, dead: 0 };
-  equal(await queue.activity(), { paused: false, suspects: 0, outcomes });
+  const status = await queue.status();
+  equal([status.paused, status.suspects, status.outcomes], [false, 0, outcomes]);
   await queue.configure({ maxRate: 0, deadMaxAgeMs: 0 });
   equal(await queue.options(), {});
 });

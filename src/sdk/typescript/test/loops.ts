@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { json } from "synod-client";
 import { delayAfter } from "#internal/primitives/worker.js";
-import { aborted, equal, fails, Log, PATIENCE_MS, scenario, some, take, until } from "./group.js";
+import { aborted, counts, equal, fails, Log, PATIENCE_MS, scenario, some, take, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
 scenario("a worker acknowledges, and rejects after a failure or a bad value", async (client, connect) => {
@@ -22,9 +22,9 @@ scenario("a worker acknowledges, and rejects after a failure or a bad value", as
   stop.abort();
   await worker;
   equal(seen, ["good 1", "flaky 1", "flaky 2"]);
-  equal(await queue.status(), { ready: 0, delayed: 0, received: 0, dead: 1, waiting: 0 });
+  equal(await counts(queue), { dead: 1 });
   assert.ok(logger.has(/^warn .*not now/) && logger.has(/^warn .*cannot decode/) && !logger.has(/secret/));
-  equal((await take(queue.peek({ dead: true }))).length, 1);
+  equal((await take(queue.jobs("dead"))).length, 1);
 });
 
 test("the retry delay doubles up to its maximum", () => {
@@ -47,13 +47,13 @@ scenario(
       },
       { concurrency: 2, prefetch: 2, graceMs: 50, retryDelayMs: 600_000, signal: stop.signal },
     );
-    await until(async () => started.length === 2 && (await queue.status()).received === 4);
+    await until(async () => started.length === 2 && (await queue.status()).running === 4);
     stop.abort();
     await worker;
     await until(async () => (await queue.status()).ready === 4);
     equal(started, ["finishes", "hangs"]);
     equal(
-      (await take(queue.peek())).map(({ value, deliveries }) => `${value} ${deliveries}`),
+      (await take(queue.jobs("ready"))).map(({ value, record }) => `${value} ${record.deliveries}`),
       ["hangs 1", "c 0", "d 0", "e 0"],
     );
   },
@@ -76,13 +76,13 @@ scenario("workers and subscriptions extend running and waiting messages", async 
   await using subscription = await subscribed.consume({ prefetch: 4 });
   await until(
     async () =>
-      (await worked.info()).pending + (await subscribed.info()).pending + (await queue.status()).received === 6,
+      (await worked.info()).pending + (await subscribed.info()).pending + (await queue.status()).running === 6,
   );
   await clock.push("", { delayMs: timeoutMs + 200 });
   await clock.receive({ waitMs: PATIENCE_MS });
   finish.abort();
   for (const each of await take(subscription, 2)) equal([each.deliveries, await each.ack()], [1, true]);
-  await until(async () => (await worked.info()).pending + (await queue.status()).received === 0);
+  await until(async () => (await worked.info()).pending + (await queue.status()).running === 0);
   stop.abort();
   await Promise.all(workers);
   equal([seen, (await subscribed.info()).pending], [[1, 1, 1, 1], 0]);

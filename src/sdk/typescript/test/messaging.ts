@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { json } from "synod-client";
-import { equal, fails, PATIENCE_MS, pluck, scenario, some, take, until } from "./group.js";
+import { counts, equal, fails, PATIENCE_MS, pluck, scenario, some, take, until } from "./group.js";
 
 scenario("queue delivers until a message is acknowledged or dead", async (client) => {
   const queue = client.queue("jobs");
@@ -10,17 +10,17 @@ scenario("queue delivers until a message is acknowledged or dead", async (client
   await queue.configure({ maxDeliveries: 2 });
   await queue.pushMany(["a", "b", "c"]);
   await queue.push("urgent", { priority: 9 });
-  equal(pluck(await take(queue.peek()), "value"), ["urgent", "a", "b", "c"]);
+  equal(pluck(await take(queue.jobs("ready")), "value"), ["urgent", "a", "b", "c"]);
   for (const deliveries of [1, 2]) {
     const message = some(await queue.receive());
     equal([message.value, message.deliveries, await message.reject()], ["urgent", deliveries, true]);
   }
-  equal(pluck(await take(queue.peek({ dead: true })), "value"), ["urgent"]);
+  equal(pluck(await take(queue.jobs("dead")), "value"), ["urgent"]);
   const message = some(await queue.receive());
   await message.extend(60_000);
   equal([await message.ack(), await message.ack()], [true, false]);
   equal([await queue.moveTo("done"), await client.queue("done").pop(), await queue.redrive()], ["b", "b", 1]);
-  equal(await queue.status(), { ready: 2, delayed: 0, received: 0, dead: 0, waiting: 0 });
+  equal(await counts(queue), { ready: 2 });
   equal([await queue.clear(), await queue.receive({ waitMs: 200 })], [2, undefined]);
   equal(pluck(await take(watch, 1), "type"), ["pushed"]);
 });
@@ -112,10 +112,13 @@ scenario("a closed subscription returns its messages without counting a delivery
   const queue = client.queue("jobs");
   await queue.pushMany(["a", "b", "c"]);
   const subscription = await queue.consume({ prefetch: 16, maxDeliveries: 1, visibilityMs: 600_000 });
-  await until(async () => (await queue.status()).received === 3);
+  await until(async () => (await queue.status()).running === 3);
   equal(await (await take(subscription, 1))[0]?.ack(), true);
   await until(async () => (await queue.status()).ready === 2);
-  equal(pluck(await take(queue.peek()), "deliveries"), [0, 0]);
+  equal(
+    (await take(queue.jobs("ready"))).map(({ record }) => record.deliveries),
+    [0, 0],
+  );
 });
 
 scenario("another client settles queue messages by receipt, and redrives one dead letter", async (client, connect) => {
@@ -124,16 +127,14 @@ scenario("another client settles queue messages by receipt, and redrives one dea
   const receipts = pluck(await queue.receiveMany(4, { maxDeliveries: 1 }), "receipt");
   await other.extend(some(receipts[0]), 60_000);
   equal([await other.ack(receipts.slice(0, 2)), await other.reject(receipts)], [2, 2]);
-  const [c, d] = (await take(queue.peek({ dead: true }))).map(({ deadLetterId }) => some(deadLetterId));
+  const [c = "", d = ""] = (await take(queue.jobs("dead"))).map(({ deadLetterId }) => `@dead-${some(deadLetterId)}`);
+  equal((await queue.job(d))?.value, "d");
+  equal([await queue.cancel(c), await queue.retry(d)], ["dead", "dead"]);
   equal(
-    [
-      await queue.redriveOne(some(c), { discard: true }),
-      await queue.redriveOne(some(d)),
-      await queue.redriveOne(some(d)),
-    ],
-    [true, true, false],
+    [await queue.retry(d), await queue.job(d), await queue.retry(`@dead-${2n ** 64n}`)],
+    [undefined, undefined, undefined],
   );
-  equal(pluck(await take(queue.peek()), "value"), ["d"]);
+  equal(pluck(await take(queue.jobs("ready")), "value"), ["d"]);
   assert.ok((await queue.version()) > 0n);
   await fails("INVALID", other.ack(["rubbish"]), /receipt/);
 });

@@ -6,7 +6,7 @@ import { setTimeout } from "node:timers/promises";
 import { isSynodError, Later, Never, SynodError } from "synod-client";
 import { reportOf, summaryOf } from "#internal/protocol/thrown.js";
 import { jittered } from "#internal/protocol/waiting.js";
-import { aborted, block, equal, fails, Log, pluck, scenario, some, take, until } from "./group.js";
+import { aborted, counts, block, equal, fails, Log, pluck, scenario, some, take, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
 const hang = (): Promise<never> => new Promise(() => undefined);
@@ -22,7 +22,7 @@ scenario("stops of a worker use up no delivery of a job that hangs", async (_, c
       cleanupMs: 10,
       signal: stop.signal,
     });
-    equal(await queue.status(), { ready: 1, delayed: 0, received: 0, dead: 0, waiting: 0 });
+    equal(await counts(queue), { ready: 1 });
   }
   assert.ok(logger.has(/^warn .*is abandoned/) && logger.has(/^warn .*is interrupted/));
 });
@@ -62,7 +62,7 @@ scenario("a canceled function can still acknowledge its job", async (_, connect)
     },
     { timeLimitMs: 1, cleanupMs: 60_000, signal: stop.signal },
   );
-  equal(await queue.status(), { ready: 0, delayed: 0, received: 0, dead: 0, waiting: 0 });
+  equal(await counts(queue), {});
   assert.ok(!logger.has(/^warn .*a message of/));
 });
 

@@ -116,40 +116,6 @@ class Term:
 
 
 @dataclass(frozen=True, slots=True)
-class QueueInfo:
-    """The numbers of messages of a queue, and of the requests that wait for one."""
-
-    ready: int
-    delayed: int
-    received: int
-    dead: int
-    waiting: int
-
-
-@dataclass(frozen=True, slots=True)
-class QueuedMessage[V = bytes]:
-    """A message in a queue. A dead letter has an ID for `redrive_one`."""
-
-    value: V
-    deliveries: int
-    priority: int
-    dead_letter_id: int = 0
-
-
-@dataclass(frozen=True, slots=True)
-class QueueSummary:
-    """The numbers of messages of a queue in each state, and of the requests that wait for one."""
-
-    ready: int
-    delayed: int
-    running: int
-    retrying: int
-    dead: int
-    waiting: int
-    oldest_ready_age: float | None = None
-
-
-@dataclass(frozen=True, slots=True)
 class DeliveryCounts:
     """How the deliveries of a queue or consumer have ended. `expired` and `dead` count messages.
 
@@ -164,12 +130,23 @@ class DeliveryCounts:
 
 
 @dataclass(frozen=True, slots=True)
-class QueueActivity:
-    """Whether a queue delivers. `suspects` are ready messages that have timed out together with others."""
+class QueueStatus:
+    """The numbers of messages of a queue in each state, and how its deliveries have ended.
 
-    paused: bool
+    `waiting` counts the requests that wait for a message. `suspects` are ready messages that have timed out together
+    with others.
+    """
+
+    ready: int
+    delayed: int
+    running: int
+    retrying: int
+    dead: int
+    waiting: int
     suspects: int
     outcomes: DeliveryCounts
+    paused: bool
+    oldest_ready_age: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,7 +180,10 @@ class JobRecord:
 
 @dataclass(frozen=True, slots=True)
 class JobInfo[V = bytes]:
-    """A message in a queue. It has been in its state for `age`, and its delay or visibility ends in `due_in`."""
+    """A message in a queue. It has been in its state for `age`, and its delay or visibility ends in `due_in`.
+
+    While it is dead, it also has the ID "@dead-N", where N is its `dead_letter_id`.
+    """
 
     value: V
     priority: int
@@ -248,8 +228,8 @@ class FailedMessage[V = bytes]:
 
     message: StreamMessage[V]
     deliveries: int
-    last_error: str | None = field(default=None, compare=False)
-    failure: DeliveryFailure | None = field(default=None, compare=False)
+    last_error: str | None = None
+    failure: DeliveryFailure | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -281,7 +261,7 @@ class ConsumerInfo:
     next_sequence: int
     pending: int
     waiting: int
-    outcomes: DeliveryCounts = field(default=DeliveryCounts(), compare=False)
+    outcomes: DeliveryCounts
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ import {
   toFailure,
   toProgress,
 } from "./records.js";
-import { type RunningJob, WORK, work, type WorkOptions } from "./worker.js";
+import { type Job, WORK, work, type WorkOptions } from "./worker.js";
 
 const rpc = wire.Stream.method;
 
@@ -55,8 +55,8 @@ export interface ConsumerInfo {
   pending: number;
   /** The number of requests that wait. */
   waiting: number;
-  /** How its deliveries have ended. Missing before the first one has. */
-  outcomes?: DeliveryCounts;
+  /** How its deliveries have ended. */
+  outcomes: DeliveryCounts;
 }
 
 /** A stored message. */
@@ -77,32 +77,14 @@ export interface StreamMessage<T> {
 export interface Delivery<T> extends StreamMessage<T> {
   /** How often it was delivered, including this time. */
   readonly deliveries: number;
+  /** For `ack`, `reject` and `extend` of the consumer. `extend` replaces it. Empty without acknowledgments. */
+  readonly receipt: string;
   /** Ends the delivery. With `failed`, an event reports that the message could not be processed. */
   ack(options?: WriteOptions & { failed?: boolean }): Promise<boolean>;
   /** Delivers the message again, at once or after `delayMs`. */
   reject(options?: WriteOptions & { delayMs?: number }): Promise<boolean>;
   /** Restarts the acknowledgment wait. */
   extend(options?: WriteOptions): Promise<boolean>;
-}
-
-/** The basic operations of a {@link StreamConsumer}. */
-export interface Consumer<T> {
-  /** Its name. */
-  readonly name: string;
-  /** Returns up to `count` messages, as soon as there is one or `waitMs` has passed. */
-  fetch(count: number, options?: WaitOptions): Promise<Delivery<T>[]>;
-  /** Starts a stream of the messages, which the server pushes. */
-  consume(options?: PrefetchOptions): Promise<Subscription<Delivery<T>>>;
-  /** Returns its state. */
-  info(options?: CallOptions): Promise<ConsumerInfo>;
-  /** Deletes the consumer. Returns whether it existed. */
-  destroy(options?: WriteOptions): Promise<boolean>;
-}
-
-/** A delivery that another process can settle. */
-export interface ReceivedDelivery<T> extends Delivery<T> {
-  /** For `ack`, `reject` and `extend` of the consumer. `extend` replaces it. Empty without acknowledgments. */
-  readonly receipt: string;
 }
 
 /** A message that a consumer has given up. */
@@ -145,8 +127,14 @@ export function toInfo(consumer: wire.Consumer): ConsumerInfo {
   if (start?.case === "startSequence") options.start = start.value;
   if (start?.case === "startTimeMs") options.start = new Date(Number(start.value));
   if (start?.case === "startAt") options.start = (["first", "new", "lastPerSubject", "last"] as const)[start.value];
-  const info = { name, options, nextSequence, pending: count(pending), waiting: count(waiting) };
-  return outcomes ? { ...info, outcomes: toCounts(outcomes) } : info;
+  return {
+    name,
+    options,
+    nextSequence,
+    pending: count(pending),
+    waiting: count(waiting),
+    outcomes: toCounts(outcomes),
+  };
 }
 
 export function toMessage<T>(stored: wire.Message | undefined, values: Values<T>): StreamMessage<T> {
@@ -178,7 +166,7 @@ function parseReceipts(receipts: readonly string[]): Uint8Array[] {
 }
 
 /** A named position in a stream. Clients that use the same consumer share its messages. */
-export class StreamConsumer<T> extends Caller implements Consumer<T> {
+export class Consumer<T> extends Caller {
   readonly #values: Values<T>;
   readonly #list: (options: CallOptions) => AsyncIterable<ConsumerInfo>;
 
@@ -195,7 +183,7 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
   }
 
   /** Returns up to `count` messages, as soon as there is one or `waitMs` has passed. */
-  async fetch(count: number, options: WaitOptions = {}): Promise<ReceivedDelivery<T>[]> {
+  async fetch(count: number, options: WaitOptions = {}): Promise<Delivery<T>[]> {
     const limits = checked(options, { waitMs: true });
     return (await receive(this.context.core, this.#inbox(), count, options.waitMs, limits)).map(
       ({ message }) => message,
@@ -203,13 +191,13 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
   }
 
   /** Starts a stream of the messages, which the server pushes. */
-  async consume(options: PrefetchOptions = {}): Promise<Subscription<ReceivedDelivery<T>>> {
+  async consume(options: PrefetchOptions = {}): Promise<Subscription<Delivery<T>>> {
     const limits = checked(options, { prefetch: true });
     return consume(this.context.core, this.#inbox(), options.prefetch, limits);
   }
 
   /** Runs a function for each message, as `work` of a queue does. The consumer must have explicit acknowledgments. */
-  async work(handle: (job: RunningJob<Delivery<T>>) => unknown, options: WorkOptions = {}): Promise<void> {
+  async work(handle: (job: Job<Delivery<T>>) => unknown, options: WorkOptions = {}): Promise<void> {
     const limits = checked(options, WORK);
     return work(this.context, this.#inbox(true), handle, options, limits);
   }
@@ -286,7 +274,7 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
     return (await this.write(rpc.deleteConsumer, { name: this.name }, options)).deleted;
   }
 
-  #inbox(needsExplicit = false): Inbox<ReceivedDelivery<T>> {
+  #inbox(needsExplicit = false): Inbox<Delivery<T>> {
     const { core } = this.context;
     const { reference: primitive, name: consumer } = this;
     const what = `consumer "${consumer}" of stream "${primitive.name}"`;
@@ -309,7 +297,7 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
     };
   }
 
-  #received(delivery: wire.Delivery): Received<ReceivedDelivery<T>> {
+  #received(delivery: wire.Delivery): Received<Delivery<T>> {
     // A consumer without acknowledgments has no receipts.
     const isSettled = delivery.receipt.length === 0;
     let receipt = formatReceipt(delivery.receipt);
@@ -331,7 +319,7 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
       extension = result.catch(() => undefined);
       return waitFor(result, signal, true);
     };
-    const methods: Omit<Delivery<T>, keyof StreamMessage<T>> = {
+    const methods: Omit<Delivery<T>, keyof StreamMessage<T> | "receipt"> = {
       deliveries: delivery.deliveries,
       ack: async (options = {}) => {
         const { signal } = checked(options, { ifFence: true, failed: true });

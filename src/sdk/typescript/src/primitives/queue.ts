@@ -5,16 +5,7 @@ import { SynodError } from "../errors.js";
 import { type Event, type Message, type PushResponse, Queue as Service } from "../gen/synod/queue/v1/queue_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
 import { VERSION_ADVICE } from "../protocol/failure.js";
-import {
-  bounded,
-  count,
-  type Flat,
-  flat,
-  type Integer,
-  invalid,
-  present,
-  type WithOptional,
-} from "../protocol/messages.js";
+import { bounded, count, type Flat, flat, type Integer, invalid, present } from "../protocol/messages.js";
 import { type CallOptions, checked } from "../protocol/options.js";
 import type { Subscription } from "../protocol/subscription.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
@@ -31,6 +22,7 @@ import {
 import { consume, type PrefetchOptions } from "./prefetch.js";
 import { type Inbox, receive, type Received, type WaitOptions } from "./receiving.js";
 import {
+  deadLetterNumber,
   fromHeaders,
   fromState,
   type DeliveryCounts,
@@ -45,7 +37,7 @@ import {
   traced,
   toCounts,
 } from "./records.js";
-import { type RunningJob, WORK, work, type WorkOptions } from "./worker.js";
+import { type Job, WORK, work, type WorkOptions } from "./worker.js";
 
 const rpc = Service.method;
 
@@ -62,16 +54,6 @@ export interface QueueOptions extends CollectionOptions {
   ratePeriodMs?: number;
   /** Time after which a dead letter is removed. */
   deadMaxAgeMs?: number;
-}
-
-/** Whether a queue delivers, and how its deliveries have ended. */
-export interface QueueActivity {
-  /** Whether it is paused. */
-  paused: boolean;
-  /** The number of ready jobs that have timed out together with others, and are now delivered separately. */
-  suspects: number;
-  /** How its deliveries have ended. */
-  outcomes: DeliveryCounts;
 }
 
 /** Options of `push`. */
@@ -111,17 +93,22 @@ export interface DeliveryOptions {
   back?: boolean;
 }
 
-/** The number of messages in each state, and of the requests that wait. */
-export type QueueStatus = Record<"ready" | "delayed" | "received" | "dead" | "waiting", number>;
-
-/** The number of jobs in each state, and of the requests that wait. */
-export interface QueueSummary extends Record<JobState | "waiting", number> {
+/** The number of jobs in each state, and how the deliveries have ended. */
+export interface QueueStatus extends Record<JobState, number> {
+  /** The number of requests that wait for a job. */
+  waiting: number;
   /** How long the oldest ready job has been ready, if there is one and its time is known. */
   oldestReadyAgeMs?: number;
+  /** The number of ready jobs that have timed out together with others, and are now delivered separately. */
+  suspects: number;
+  /** How its deliveries have ended. */
+  outcomes: DeliveryCounts;
+  /** Whether it is paused. */
+  paused: boolean;
 }
 
 /** A change of a queue. */
-export type QueueEvent = WithOptional<Flat<Event>, "messages", "state" | "worker">;
+export type QueueEvent = Flat<Event>;
 
 /** A received message. It is delivered again unless you acknowledge it in time. */
 export interface QueueMessage<T> {
@@ -131,40 +118,20 @@ export interface QueueMessage<T> {
   readonly deliveries: number;
   /** As in `push`. */
   readonly priority: number;
-  /** Removes the message. Returns `false` if it was already delivered again, or removed. */
-  ack(options?: WriteOptions): Promise<boolean>;
-  /** Returns the message to the queue, at once or after `delayMs`. Returns `false` like `ack`. */
-  reject(options?: WriteOptions & { delayMs?: number }): Promise<boolean>;
-  /** Restarts the visibility timeout with this length. Fails with `NOT_HELD` if it is too late. */
-  extend(visibilityMs: number, options?: WriteOptions): Promise<void>;
-}
-
-/** A message that another process can settle. */
-export interface ReceivedMessage<T> extends QueueMessage<T> {
-  /** For `ack`, `reject` and `extend` of the queue. */
+  /** For `ack`, `reject` and `extend` of the queue, also in another process. */
   readonly receipt: string;
-}
-
-/** A received message with its record. */
-export interface RecordedMessage<T> extends ReceivedMessage<T> {
   /** The same in each delivery. A message stored before feature level 4 can have none. */
   readonly id: string;
   /** The value of each header. */
   readonly headers: ReadonlyMap<string, string>;
   /** Its ID, headers and history. */
   readonly record: JobRecord;
-}
-
-/** A message that is not delivered. */
-export interface PeekedMessage<T> {
-  /** The value. */
-  value: T;
-  /** How often it was delivered. */
-  deliveries: number;
-  /** As in `push`. */
-  priority: number;
-  /** Of a dead letter: its ID for `redriveOne`. */
-  deadLetterId?: bigint;
+  /** Removes the message. Returns `false` if it was already delivered again, or removed. */
+  ack(options?: WriteOptions): Promise<boolean>;
+  /** Returns the message to the queue, at once or after `delayMs`. Returns `false` like `ack`. */
+  reject(options?: WriteOptions & { delayMs?: number }): Promise<boolean>;
+  /** Restarts the visibility timeout with this length. Fails with `NOT_HELD` if it is too late. */
+  extend(visibilityMs: number, options?: WriteOptions): Promise<void>;
 }
 
 const PUSH = {
@@ -220,10 +187,14 @@ export class Queue<T> extends Configurable<QueueOptions> {
   /** Returns the job with an ID in any state, without delivering it. Finished jobs are not kept. */
   async job(id: string, options: CallOptions = {}): Promise<JobInfo<T> | undefined> {
     const { message } = await this.read(rpc.get, { id }, options);
-    return message && toJob(message, this.#values);
+    if (message) return toJob(message, this.#values);
+    const number = deadLetterNumber(id);
+    if (number === undefined) return undefined;
+    for await (const letter of this.jobs("dead", options)) if (letter.deadLetterId === number) return letter;
+    return undefined;
   }
 
-  /** Yields the jobs in a state, without delivering them. */
+  /** Yields the jobs in a state, without delivering them. Ready ones are in the order of their delivery. */
   jobs(state: JobState, options: CallOptions = {}): AsyncGenerator<JobInfo<T>, void> {
     return pages<JobInfo<T>, Uint8Array>(new Uint8Array(), async (after) => {
       const request = { state: fromState(state), after };
@@ -234,12 +205,14 @@ export class Queue<T> extends Configurable<QueueOptions> {
 
   /** Removes a job, and returns the state that it had, if it existed. The signal of a running job aborts at its next extension. */
   async cancel(id: string, options: WriteOptions = {}): Promise<JobState | undefined> {
-    return toState((await this.write(rpc.cancel, { id }, options)).previous);
+    const { previous } = await this.write(rpc.cancel, { id }, options);
+    return toState(previous) ?? this.#redriveDeadLetter(id, true, options);
   }
 
   /** Makes a delayed, retrying or dead job ready now. Returns the state that it had, if it exists. */
   async retry(id: string, options: WriteOptions = {}): Promise<JobState | undefined> {
-    return toState((await this.write(rpc.retry, { id }, options)).previous);
+    const { previous } = await this.write(rpc.retry, { id }, options);
+    return toState(previous) ?? this.#redriveDeadLetter(id, false, options);
   }
 
   /** Removes a message and returns it, if there is one. It needs no acknowledgment. */
@@ -256,45 +229,23 @@ export class Queue<T> extends Configurable<QueueOptions> {
     return values.map(this.#values.decodeWritten);
   }
 
-  // TypeScript compares a function with generic overloads as if `M` were `any`. So a fake of the next three methods can
-  // return a `ReceivedMessage`, as their types once allowed, while their callers get a `RecordedMessage`.
-  /* eslint-disable @typescript-eslint/unified-signatures */
-
-  /** Returns a message, if there is one. */
-  receive<M extends RecordedMessage<T> = RecordedMessage<T>>(): Promise<M | undefined>;
   /** Returns a message, if there is one within `waitMs`. */
-  receive<M extends RecordedMessage<T> = RecordedMessage<T>>(
-    options?: WaitOptions & DeliveryOptions,
-  ): Promise<M | undefined>;
-  async receive(options: WaitOptions & DeliveryOptions = {}): Promise<RecordedMessage<T> | undefined> {
+  async receive(options: WaitOptions & DeliveryOptions = {}): Promise<QueueMessage<T> | undefined> {
     return (await this.receiveMany(1, options))[0];
   }
 
-  /** Returns up to `count` messages. */
-  receiveMany<M extends RecordedMessage<T> = RecordedMessage<T>>(count: number): Promise<M[]>;
   /** Returns up to `count` messages, as soon as there is one or `waitMs` has passed. */
-  receiveMany<M extends RecordedMessage<T> = RecordedMessage<T>>(
-    count: number,
-    options?: WaitOptions & DeliveryOptions,
-  ): Promise<M[]>;
-  async receiveMany(count: number, options: WaitOptions & DeliveryOptions = {}): Promise<RecordedMessage<T>[]> {
+  async receiveMany(count: number, options: WaitOptions & DeliveryOptions = {}): Promise<QueueMessage<T>[]> {
     const limits = checked(options, { waitMs: true, ...DELIVERY });
     const received = await receive(this.context.core, this.#inbox(options), count, options.waitMs, limits);
     return received.map(({ message }) => message);
   }
 
   /** Starts a stream of the messages, which the server pushes. */
-  consume<M extends RecordedMessage<T> = RecordedMessage<T>>(): Promise<Subscription<M>>;
-  /** Starts a stream of the messages, which the server pushes. */
-  consume<M extends RecordedMessage<T> = RecordedMessage<T>>(
-    options?: PrefetchOptions & DeliveryOptions,
-  ): Promise<Subscription<M>>;
-  async consume(options: PrefetchOptions & DeliveryOptions = {}): Promise<Subscription<RecordedMessage<T>>> {
+  async consume(options: PrefetchOptions & DeliveryOptions = {}): Promise<Subscription<QueueMessage<T>>> {
     const limits = checked(options, { prefetch: true, ...DELIVERY });
     return consume(this.context.core, this.#inbox(options), options.prefetch, limits);
   }
-
-  /* eslint-enable @typescript-eslint/unified-signatures */
 
   /**
    * Runs a function for each message, and extends the message meanwhile. It acknowledges the message if the function
@@ -303,7 +254,7 @@ export class Queue<T> extends Configurable<QueueOptions> {
    * earlier call for that job runs.
    */
   async work(
-    handle: (job: RunningJob<RecordedMessage<T>>) => unknown,
+    handle: (job: Job<QueueMessage<T>>) => unknown,
     options: WorkOptions & DeliveryOptions = {},
   ): Promise<void> {
     const limits = checked(options, { ...WORK, ...DELIVERY });
@@ -326,47 +277,22 @@ export class Queue<T> extends Configurable<QueueOptions> {
     await this.write(rpc.extend, { receipt: parseReceipt(receipt), visibilityMs }, options);
   }
 
-  /** Yields the messages that are ready, or the `dead` letters, without delivering them. */
-  peek(options: CallOptions & { dead?: boolean } = {}): AsyncGenerator<PeekedMessage<T>, void> {
-    return pages<PeekedMessage<T>, Uint8Array>(new Uint8Array(), async (after) => {
-      const { messages, next } = await this.read(rpc.list, { dead: options.dead, after }, options, { dead: true });
-      // A dead letter often has a value that the codec rejects.
-      const found = messages.map(({ value, deliveries, priority, deadLetterId }) =>
-        this.#values.event(({ decode }) => ({
-          value: decode(value),
-          deliveries,
-          priority,
-          ...(options.dead && { deadLetterId }),
-        })),
-      );
-      return [found, next.length > 0 ? next : undefined];
-    });
-  }
-
-  /** Returns the number of messages in each state. `delayed` includes the retrying ones. */
+  /** Returns the number of jobs in each state, whether the queue is paused, and how its deliveries have ended. */
   async status(options: CallOptions = {}): Promise<QueueStatus> {
-    const { ready, delayed, retrying, running, dead, waiting } = await this.summary(options);
-    return { ready, delayed: delayed + retrying, received: running, dead, waiting };
-  }
-
-  /** Returns the number of jobs in each state, and the age of the oldest ready one. */
-  async summary(options: CallOptions = {}): Promise<QueueSummary> {
     const found = await this.read(rpc.len, {}, options);
     return {
       ready: count(found.ready),
+      // The protocol counts a retrying job as delayed, too.
       delayed: count(found.delayed - found.retrying),
       running: count(found.received),
       retrying: count(found.retrying),
       dead: count(found.dead),
       waiting: count(found.waiting),
       oldestReadyAgeMs: toMs(found.oldestReadyAgeMs),
+      suspects: count(found.suspects),
+      outcomes: toCounts(found.outcomes),
+      paused: found.paused,
     };
-  }
-
-  /** Returns whether the queue is paused, and how its deliveries have ended. */
-  async activity(options: CallOptions = {}): Promise<QueueActivity> {
-    const { paused, suspects, outcomes } = await this.read(rpc.len, {}, options);
-    return { paused, suspects: count(suspects), outcomes: toCounts(outcomes) };
   }
 
   /** Stops all deliveries until `resume`, also after `configure`. Returns whether the queue was paused before. */
@@ -389,14 +315,6 @@ export class Queue<T> extends Configurable<QueueOptions> {
       if (moved === 0n || left === 0n) break;
     }
     return count(total);
-  }
-
-  /** As `redrive`, for the dead letter with this `deadLetterId`. Returns whether it existed. */
-  async redriveOne(deadLetterId: Integer, options: WriteOptions & { discard?: boolean } = {}): Promise<boolean> {
-    return (
-      (await this.write(rpc.redriveOne, { deadLetterId, discard: options.discard }, options, { discard: true })).moved >
-      0n
-    );
   }
 
   /** Removes all messages, and returns their number. */
@@ -428,6 +346,14 @@ export class Queue<T> extends Configurable<QueueOptions> {
     return this.changes("queue", options, flat);
   }
 
+  /** Returns `dead` if the ID had the number of a dead letter. */
+  async #redriveDeadLetter(id: string, discard: boolean, options: WriteOptions): Promise<JobState | undefined> {
+    const deadLetterId = deadLetterNumber(id);
+    if (deadLetterId === undefined) return undefined;
+    const { moved } = await this.write(rpc.redriveOne, { deadLetterId, discard }, options);
+    return moved > 0n ? "dead" : undefined;
+  }
+
   async #push(list: readonly T[], options: PushOptions, needsId: boolean): Promise<PushResponse> {
     const limits = checked(options, PUSH);
     const { front, priority, delayMs, ttlMs, id = "", duplicateWindowMs } = options;
@@ -442,7 +368,7 @@ export class Queue<T> extends Configurable<QueueOptions> {
     throw new SynodError("NOT_SUPPORTED", problem, { mayHaveHappened: true });
   }
 
-  #inbox({ visibilityMs = 30_000, maxDeliveries, back }: DeliveryOptions): Inbox<RecordedMessage<T>> {
+  #inbox({ visibilityMs = 30_000, maxDeliveries, back }: DeliveryOptions): Inbox<QueueMessage<T>> {
     const { core } = this.context;
     const primitive = this.reference;
     const request = { primitive, visibilityMs: bounded("visibilityMs", visibilityMs, 100), maxDeliveries, back };
@@ -458,7 +384,7 @@ export class Queue<T> extends Configurable<QueueOptions> {
     };
   }
 
-  #received(stored: Message, visibilityMs: number): Received<RecordedMessage<T>> {
+  #received(stored: Message, visibilityMs: number): Received<QueueMessage<T>> {
     const decode = this.#values.lazy(stored.value);
     const receipt = String(stored.receipt);
     const record = toRecord(stored);

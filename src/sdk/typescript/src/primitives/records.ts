@@ -72,7 +72,7 @@ export interface JobInfo<T> extends JobProgress {
   record: JobRecord;
   /** Time until it expires, if it does. */
   ttlLeftMs?: number;
-  /** Of a dead letter: its ID for `redriveOne`. */
+  /** The number N of a dead letter. While it is dead, it also has the ID `@dead-N`. */
   deadLetterId?: bigint;
 }
 
@@ -125,12 +125,20 @@ export function toProgress(stored: Pick<Message, keyof JobProgress>): JobProgres
   };
 }
 
+/** Returns N for the ID `@dead-N`. A dead letter from before feature level 4 can have no other ID. */
+export function deadLetterNumber(id: string): bigint | undefined {
+  const digits = /^@dead-(\d+)$/.exec(id)?.[1];
+  return digits !== undefined && BigInt(digits) < 2n ** 64n ? BigInt(digits) : undefined;
+}
+
 export function toJob<T>(stored: Message, values: Values<T>): JobInfo<T> {
   const progress = toProgress(stored);
+  const record = toRecord(stored);
+  if (progress.state === "dead") record.id ||= `@dead-${stored.deadLetterId}`;
   return values.event(({ decode }) => ({
     value: decode(stored.value),
     priority: stored.priority,
-    record: toRecord(stored),
+    record,
     ...progress,
     ttlLeftMs: toMs(stored.ttlLeftMs),
     deadLetterId: progress.state === "dead" ? stored.deadLetterId : undefined,

@@ -6,16 +6,7 @@ import { canPass, isSynodError, messageOf, SynodError } from "../errors.js";
 import * as wire from "../gen/synod/stream/v1/stream_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
 import type { Endless } from "../protocol/core.js";
-import {
-  count,
-  type Flat,
-  flat,
-  type Init,
-  type Integer,
-  invalid,
-  present,
-  type WithOptional,
-} from "../protocol/messages.js";
+import { count, type Flat, flat, type Init, type Integer, invalid, present } from "../protocol/messages.js";
 import { type CallOptions, checkDefined, checked, checkNames, defined, type Limits } from "../protocol/options.js";
 import { STARTED, Subscription } from "../protocol/subscription.js";
 import { pause } from "../protocol/waiting.js";
@@ -23,7 +14,7 @@ import type { Watch, WatchOptions } from "../protocol/watch.js";
 import {
   type ConsumerInfo,
   type ConsumerOptions,
-  StreamConsumer,
+  Consumer,
   type StreamMessage,
   toInfo,
   toMessage,
@@ -103,7 +94,7 @@ export type StreamInfo = Record<"messages" | "bytes" | "subjects" | "consumers",
   Record<"firstSequence" | "lastSequence", bigint>;
 
 /** A change of a stream. */
-export type StreamEvent = WithOptional<Flat<wire.Event>, "deliveries", "excused" | "lastError" | "index">;
+export type StreamEvent = Flat<wire.Event>;
 
 /** A log of messages with subjects. In a filter, `*` matches one token of a subject, and `>` the rest. */
 export class Stream<T> extends Configurable<StreamOptions> {
@@ -229,18 +220,14 @@ export class Stream<T> extends Configurable<StreamOptions> {
   }
 
   /** Creates a consumer, or changes its options. `filters`, `acknowledgment` and `start` cannot change. */
-  async createConsumer(
-    name: string,
-    settings: ConsumerOptions = {},
-    options: WriteOptions = {},
-  ): Promise<StreamConsumer<T>> {
+  async createConsumer(name: string, settings: ConsumerOptions = {}, options: WriteOptions = {}): Promise<Consumer<T>> {
     await this.write(rpc.createConsumer, { name, options: toOptions(settings) }, options);
     return this.consumer(name);
   }
 
   /** Returns the handle of an existing consumer. */
-  consumer(name: string): StreamConsumer<T> {
-    return new StreamConsumer(this.context, this.name, name, this.#values, (options) => this.consumers(options));
+  consumer(name: string): Consumer<T> {
+    return new Consumer(this.context, this.name, name, this.#values, (options) => this.consumers(options));
   }
 
   /** Yields the consumers in the order of their names. */

@@ -16,14 +16,7 @@ import { Later, Never } from "./answers.js";
 import { Deputy } from "./deputy.js";
 import { about, Kept, lostMessage } from "./kept.js";
 import type { Context, WriteOptions } from "./primitive.js";
-import {
-  COUNT_MAX,
-  giveBackAll,
-  type Inbox,
-  receive,
-  type Received,
-  type Rejection,
-} from "./receiving.js";
+import { COUNT_MAX, giveBackAll, type Inbox, receive, type Received, type Rejection } from "./receiving.js";
 import { checkScope, CLEANUP_MS, exceeded, type Outcome, Scope, type ScopeOptions } from "./scope.js";
 
 /** Options of a worker. Abort `signal` to stop it. */
@@ -57,10 +50,6 @@ export interface WorkOptions extends CallOptions {
 export type Job<M> = Omit<M, "ack" | "reject" | "extend" | "receipt"> & {
   /** Aborts when the message might be lost, at the time limit, or after the grace period of a stopped worker. */
   readonly signal: AbortSignal;
-};
-
-/** A job that its function can also acknowledge by itself. */
-export type RunningJob<M> = Job<M> & {
   /** Reports a success, even after `signal` has aborted. Returns `false` if it is too late. */
   ack(options?: WriteOptions): Promise<boolean>;
 };
@@ -109,7 +98,7 @@ const UNDECODABLE = "the codec cannot decode its value";
 export async function work<M extends Message>(
   context: Context,
   inbox: Inbox<M>,
-  handle: (job: RunningJob<M>) => unknown,
+  handle: (job: Job<M>) => unknown,
   options: WorkOptions,
   limits: Limits,
 ): Promise<void> {
@@ -175,7 +164,7 @@ class Worker<M extends Message> {
   constructor(
     private readonly context: Context,
     private readonly inbox: Inbox<M>,
-    private readonly handle: (job: RunningJob<M>) => unknown,
+    private readonly handle: (job: Job<M>) => unknown,
     private readonly settings: Settings,
     private readonly limits: Limits,
     private readonly calls: Calls,

@@ -33,12 +33,6 @@ export type Plain<T> = T extends Uint8Array
       ? { [K in keyof T as Exclude<K, `$${string}`>]: Plain<T[K]> }
       : T;
 
-/** An event in whose list `List` the fields `Added` are optional, so that a program can build it as in an earlier release. */
-export type WithOptional<E, List extends string, Added extends string> =
-  E extends Record<List, (infer M)[]>
-    ? Omit<E, List> & Record<List, (Omit<M, Added> & Partial<Pick<M, Added & keyof M>>)[]>
-    : E;
-
 type Variant<V> = V extends { case: string; value: infer F } ? { type: V["case"] } & Plain<F> : never;
 
 /** An event as a union that `type` discriminates. */

@@ -2,6 +2,7 @@
 
 import copy
 import dataclasses
+import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, get_args
 
@@ -16,6 +17,8 @@ from synod._records import DeliveryFailure, JobInfo, JobRecord, JobState
 from synod._wire import queue_pb2, stream_pb2
 
 _STATES: dict[int, JobState] = dict(enumerate(get_args(JobState), 1))
+# Starts the ID that names a dead letter by its number. One from before feature level 4 can have no other.
+_DEAD_LETTER_PREFIX = "@dead-"
 
 
 def new_records(count: int, id: str | None, headers: Mapping[str, str] | None) -> list[dict[str, Any]]:
@@ -96,8 +99,17 @@ def stream_record(delivery: stream_pb2.Delivery) -> JobRecord:
     return load(JobRecord, delivery, id=str(message.sequence), headers=headers, pushed=message.time_ms / 1000)
 
 
+def dead_letter_number(id: str) -> int | None:
+    """Returns N for the ID "@dead-N"."""
+    found = re.fullmatch(f"{_DEAD_LETTER_PREFIX}([0-9]+)", id or "")
+    return int(found[1]) if found and int(found[1]) < 2**64 else None
+
+
 def info(message: queue_pb2.Message) -> JobInfo[Any]:
     """Returns a message of a listing or lookup."""
     found = state(message.state)
-    letter = message.dead_letter_id if found == "dead" else None
-    return load(JobInfo, message, record=record(message), state=found, dead_letter_id=letter)
+    known = record(message)
+    number = message.dead_letter_id if found == "dead" else None
+    if number is not None and not known.id:
+        known = dataclasses.replace(known, id=f"{_DEAD_LETTER_PREFIX}{number}")
+    return load(JobInfo, message, record=known, state=found, dead_letter_id=number)

@@ -25,11 +25,8 @@ from synod._records import (
     JobState,
     PendingMessage,
     Published,
-    QueueActivity,
-    QueuedMessage,
     QueueEvent,
-    QueueInfo,
-    QueueSummary,
+    QueueStatus,
     StreamEvent,
     StreamInfo,
     StreamMessage,
@@ -252,30 +249,39 @@ class Queue[V = bytes](Configurable[QueueOptions]):
         """Extends a message by its receipt. Raises NOT_HELD if it was delivered again, or removed."""
         await self._write(rpc.Queue.Extend(receipt=receipt, visibility_ms=millis("visibility", visibility)))
 
-    async def messages(self, *, dead: bool = False) -> AsyncIterator[QueuedMessage[V]]:
-        """Lists the messages that are ready, or the dead letters, without delivering them."""
-        async for page in self._pages(rpc.Queue.List(dead=dead), _next_page):
-            for message in page.messages:
-                yield self._values.record(load(QueuedMessage, message))
-
     async def job(self, id: str) -> JobInfo[V] | None:
         """Returns the message with an ID, in any state. A finished job is not kept."""
         found = await self._read(rpc.Queue.Get(id=id))
-        return self._values.record(records.info(found.message)) if found.HasField("message") else None
+        if found.HasField("message"):
+            return self._values.record(records.info(found.message))
+        if (number := records.dead_letter_number(id)) is not None:
+            async for letter in self.jobs("dead"):
+                if letter.dead_letter_id == number:
+                    return letter
+        return None
 
     async def jobs(self, state: JobState) -> AsyncIterator[JobInfo[V]]:
-        """Lists the messages in a state, without delivering them."""
+        """Lists the messages in a state, without delivering them. Ready ones are in the order of their delivery."""
         async for page in self._pages(rpc.Queue.List(state=records.wire_state(state)), _next_page):
             for message in page.messages:
                 yield self._values.record(records.info(message))
 
     async def cancel(self, id: str) -> JobState | None:
         """Removes the message with an ID, and returns the state that it had. Its worker notices at an extension."""
-        return records.state((await self._write(rpc.Queue.Cancel(id=id))).previous)
+        canceled = await self._write(rpc.Queue.Cancel(id=id))
+        return records.state(canceled.previous) or await self._redrive_dead_letter(id, discard=True)
 
     async def retry(self, id: str) -> JobState | None:
         """Makes a delayed, retrying or dead message ready now. Returns the state that it had, if it exists."""
-        return records.state((await self._write(rpc.Queue.Retry(id=id))).previous)
+        retried = await self._write(rpc.Queue.Retry(id=id))
+        return records.state(retried.previous) or await self._redrive_dead_letter(id, discard=False)
+
+    async def _redrive_dead_letter(self, id: str, *, discard: bool) -> JobState | None:
+        """Returns "dead" if the ID had the number of a dead letter."""
+        if (number := records.dead_letter_number(id)) is None:
+            return None
+        redriven = await self._write(rpc.Queue.RedriveOne(dead_letter_id=number, discard=discard))
+        return "dead" if redriven.moved else None
 
     async def pause(self) -> bool:
         """Stops all deliveries until `resume`, also after `configure`. Returns whether the queue was paused before."""
@@ -285,19 +291,13 @@ class Queue[V = bytes](Configurable[QueueOptions]):
         """Ends a pause. Returns whether there was one."""
         return (await self._write(rpc.Queue.SetPaused(paused=False))).was_paused
 
-    async def activity(self) -> QueueActivity:
-        """Returns whether the queue is paused, and how its deliveries have ended."""
+    async def status(self) -> QueueStatus:
+        """Returns the number of messages in each state, whether the queue is paused, and how deliveries have ended."""
         counts = await self._read(rpc.Queue.Len())
-        return load(QueueActivity, counts, outcomes=load(DeliveryCounts, counts.outcomes))
-
-    async def summary(self) -> QueueSummary:
-        """Returns the number of messages in each state, and how long the oldest ready one has waited."""
-        counts = await self._read(rpc.Queue.Len())
-        return load(QueueSummary, counts, delayed=counts.delayed - counts.retrying, running=counts.received)
-
-    async def info(self) -> QueueInfo:
-        """Returns the numbers of messages."""
-        return load(QueueInfo, await self._read(rpc.Queue.Len()))
+        # The protocol counts a retrying message as delayed, too.
+        delayed = counts.delayed - counts.retrying
+        outcomes = load(DeliveryCounts, counts.outcomes)
+        return load(QueueStatus, counts, delayed=delayed, running=counts.received, outcomes=outcomes)
 
     async def version(self) -> int:
         """Returns the version for `if_version`, which changes when messages are added or removed."""
@@ -312,10 +312,6 @@ class Queue[V = bytes](Configurable[QueueOptions]):
             step = await self._write(rpc.Queue.Redrive(discard=discard, count=min(step.moved, total - moved)))
             moved += step.moved
         return moved
-
-    async def redrive_one(self, dead_letter_id: int, *, discard: bool = False) -> bool:
-        """Returns one dead letter to the end of the queue, or discards it. Returns whether it existed."""
-        return bool((await self._write(rpc.Queue.RedriveOne(dead_letter_id=dead_letter_id, discard=discard))).moved)
 
     async def clear(self, *, if_version: int | None = None) -> int:
         """Removes all messages, and returns their number."""

@@ -123,7 +123,7 @@ export type EtcdPort = Message<"synod.group.v1.EtcdPort"> & {
   historyMs: bigint;
 
   /**
-   * The interval of progress notifications. Nodes before 0.1.3 set none of these three fields.
+   * The interval of progress notifications.
    *
    * @generated from field: uint64 progress_interval_ms = 7;
    */
@@ -558,7 +558,7 @@ export type WatchResponse = Message<"synod.group.v1.WatchResponse"> & {
   position: bigint;
 
   /**
-   * Only in the first message: the latest changes. The watch has caught up when its cursor reaches them. Older nodes omit it.
+   * Only in the first message: the latest changes. The watch has caught up when its cursor reaches them.
    *
    * @generated from field: synod.group.v1.Cursor latest = 5;
    */

@@ -93,7 +93,7 @@ export const Record_LeaseSchema: GenMessage<Record_Lease> = /*@__PURE__*/
  * A step of an import into a keyspace that was never written. Nothing is visible before the commit. An import is discarded
  * after 5 minutes without a step, and when another one begins.
  *
- * A move is an import that follows a running etcd. It ends only with `commit` or `abort`, and needs feature level 4.
+ * A move is an import that follows a running etcd. It ends only with `commit` or `abort`.
  *
  * PERSISTED.
  *
@@ -705,7 +705,7 @@ export const Move_StageSchema: GenEnum<Move_Stage> = /*@__PURE__*/
   enumDesc(file_synod_keyspace_v1_import, 6, 0);
 
 /**
- * Stops or continues all changes of a keyspace, including the expiry of leases. Idempotent. Needs feature level 4.
+ * Stops or continues all changes of a keyspace, including the expiry of leases. Idempotent.
  *
  * PERSISTED.
  *
@@ -747,7 +747,7 @@ export const FreezeResponseSchema: GenMessage<FreezeResponse> = /*@__PURE__*/
   messageDesc(file_synod_keyspace_v1_import, 8);
 
 /**
- * Reads where a keyspace is in its life cycle. Works at every feature level, with the permission to read.
+ * Reads where a keyspace is in its life cycle. Needs the permission to read.
  *
  * @generated from message synod.keyspace.v1.StateRequest
  */
@@ -809,7 +809,7 @@ export type StateResponse = Message<"synod.keyspace.v1.StateResponse"> & {
   usedBytes: bigint;
 
   /**
-   * Whether the feature level allows a move.
+   * Always true. The commands of 0.1.3 read it.
    *
    * @generated from field: bool supports_moves = 8;
    */

@@ -123,7 +123,7 @@ export type PutRequest = Message<"synod.map.v1.PutRequest"> & {
   /**
    * Change nothing if the entry has this value, and neither the entry nor the request has a TTL: the version stays, and there
    * is no event. Then several requests with the same expected version can succeed. In `PutKeepTtl`, an equal value is
-   * enough. Needs feature level 2.
+   * enough.
    *
    * @generated from field: bool skip_if_equal = 6;
    */
@@ -131,7 +131,7 @@ export type PutRequest = Message<"synod.map.v1.PutRequest"> & {
 
   /**
    * Do not return the previous value. This is faster, because each replica stores the response until the client has it. Events
-   * and transactions still have that value. Needs feature level 3.
+   * and transactions still have that value.
    *
    * @generated from field: bool omit_previous = 7;
    */
@@ -1398,7 +1398,7 @@ export const Map: GenService<{
     output: typeof UpdateResponseSchema;
   },
   /**
-   * As `Put`, but an existing entry keeps its TTL. `ttl_ms` applies only to a new entry. Needs feature level 5.
+   * As `Put`, but an existing entry keeps its TTL. `ttl_ms` applies only to a new entry.
    *
    * @generated from rpc synod.map.v1.Map.PutKeepTtl
    */
@@ -1408,7 +1408,7 @@ export const Map: GenService<{
     output: typeof PutResponseSchema;
   },
   /**
-   * As `Update`, but the entry keeps its TTL. `ttl_ms` must not be set. Needs feature level 5.
+   * As `Update`, but the entry keeps its TTL. `ttl_ms` must not be set.
    *
    * @generated from rpc synod.map.v1.Map.UpdateKeepTtl
    */
@@ -1419,7 +1419,7 @@ export const Map: GenService<{
   },
   /**
    * Sets or ends the TTL of an entry. Its value and version stay, and there is no event. Returns NOT_FOUND if the key does not
-   * exist. Needs feature level 5.
+   * exist.
    *
    * @generated from rpc synod.map.v1.Map.Expire
    */

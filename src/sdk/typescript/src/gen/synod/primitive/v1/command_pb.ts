@@ -856,7 +856,7 @@ export const CommandSchema: GenMessage<Command> = /*@__PURE__*/
 
 /**
  * A step of a move to another partition. Clients use `Move` instead. The module `transfers` of the state machines explains the
- * steps. The command must have `first_use`. Needs feature level 2.
+ * steps. The command must have `first_use`.
  *
  * @generated from message synod.primitive.v1.TransferRequest
  */
@@ -1043,7 +1043,7 @@ export type Transferred = Message<"synod.primitive.v1.Transferred"> & {
   ttlMs?: bigint | undefined;
 
   /**
-   * Only for queues. Requires feature level 4.
+   * Only for queues.
    *
    * @generated from field: synod.queue.v1.MessageRecord record = 4;
    */
@@ -1060,7 +1060,7 @@ export const TransferredSchema: GenMessage<Transferred> = /*@__PURE__*/
 /**
  * A fencing token. The primitive remembers the largest one of each lock, and returns NOT_HELD for commands with a smaller
  * one. Only successful commands count, and each partition of a keyed primitive remembers its own. A primitive can be guarded by
- * any number of locks, but at most 1,000 below feature level 4. Deleting it forgets them.
+ * any number of locks. Deleting it forgets them.
  *
  * @generated from message synod.primitive.v1.FenceGuard
  */
@@ -1088,7 +1088,7 @@ export const FenceGuardSchema: GenMessage<FenceGuard> = /*@__PURE__*/
 /**
  * Lets a primitive with many locks remember the token in `guard`, after it has rejected the token as unconfirmed. The sender first
  * reads the index of this partition, and then verifies that the token is the latest one of its lock. Idempotent. The result is
- * empty: repeat the rejected command. Requires feature level 4.
+ * empty: repeat the rejected command.
  *
  * @generated from message synod.primitive.v1.ConfirmFence
  */

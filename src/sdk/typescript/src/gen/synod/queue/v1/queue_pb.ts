@@ -47,7 +47,7 @@ export type Options = Message$1<"synod.queue.v1.Options"> & {
 
   /**
    * Maximum number of deliveries in each `rate_period_ms`, to all receivers together. They are evenly spaced. Up to 1,000,000.
-   * 0: no limit. Like the fields below, it requires feature level 5, and keeps its stored value if it is not set.
+   * 0: no limit. Like the fields below, it keeps its stored value if it is not set.
    *
    * @generated from field: optional uint32 max_rate = 4;
    */
@@ -111,7 +111,7 @@ export const MessageHeaderSchema: GenMessage<MessageHeader> = /*@__PURE__*/
 export type MessageRecord = Message$1<"synod.queue.v1.MessageRecord"> & {
   /**
    * Up to 255 bytes, without control characters. Empty in a push: the queue assigns an ID, which starts with `@`. Empty in a
-   * response: the message is not ready, and has not changed its state at feature level 4.
+   * response: the message is not ready, and its state was stored before feature level 4.
    *
    * @generated from field: string id = 1;
    */
@@ -125,7 +125,7 @@ export type MessageRecord = Message$1<"synod.queue.v1.MessageRecord"> & {
   headers: MessageHeader[];
 
   /**
-   * When the message was pushed, in milliseconds since 1970. 0 in a push: now. 0 in a response: before feature level 4.
+   * When the message was pushed, in milliseconds since 1970. 0 in a push: now. 0 in a response: pushed before feature level 4.
    *
    * @generated from field: uint64 pushed_ms = 3;
    */
@@ -196,7 +196,7 @@ export type PushRequest = Message$1<"synod.queue.v1.PushRequest"> & {
   priority: number;
 
   /**
-   * Time until the messages can be delivered. Not set: at once. From feature level 4 on, it must be shorter than the TTL.
+   * Time until the messages can be delivered. Not set: at once. It must be shorter than the TTL.
    *
    * @generated from field: optional uint64 delay_ms = 5;
    */
@@ -212,7 +212,7 @@ export type PushRequest = Message$1<"synod.queue.v1.PushRequest"> & {
 
   /**
    * None, or one for each value. A message is a duplicate, and is not stored, while a message with its ID is in the queue or within
-   * its duplicate window. Requires feature level 4.
+   * its duplicate window.
    *
    * @generated from field: repeated synod.queue.v1.MessageRecord records = 7;
    */
@@ -220,14 +220,14 @@ export type PushRequest = Message$1<"synod.queue.v1.PushRequest"> & {
 
   /**
    * How long from now the IDs in `records` prevent duplicates, even after their messages have left the queue. Up to 10 years.
-   * Not set: 120,000. Requires feature level 4.
+   * Not set: 120,000.
    *
    * @generated from field: optional uint64 duplicate_window_ms = 8;
    */
   duplicateWindowMs?: bigint | undefined;
 
   /**
-   * Add the messages to the dead letters, for an import. Requires feature level 4.
+   * Add the messages to the dead letters, for an import.
    *
    * @generated from field: bool dead = 9;
    */
@@ -394,7 +394,7 @@ export type ReceiveRequest = Message$1<"synod.queue.v1.ReceiveRequest"> & {
   back: boolean;
 
   /**
-   * Names the receiver in listings, up to 128 bytes. Requires feature level 4.
+   * Names the receiver in listings, up to 128 bytes.
    *
    * @generated from field: string worker = 8;
    */
@@ -489,8 +489,6 @@ export type Message = Message$1<"synod.queue.v1.Message"> & {
   ttlLeftMs?: bigint | undefined;
 
   /**
-   * In a delivery, only from feature level 4 on.
-   *
    * @generated from field: synod.queue.v1.MessageRecord record = 8;
    */
   record?: MessageRecord | undefined;
@@ -546,7 +544,7 @@ export type WithdrawRequest = Message$1<"synod.queue.v1.WithdrawRequest"> & {
   requestId: string;
 
   /**
-   * The session of the waiting request. 0: the session of this request. Requires feature level 2.
+   * The session of the waiting request. 0: the session of this request.
    *
    * @generated from field: uint64 session_id = 3;
    */
@@ -554,7 +552,7 @@ export type WithdrawRequest = Message$1<"synod.queue.v1.WithdrawRequest"> & {
 
   /**
    * Also return the messages of this request ID whose receipts are greater, as `unstarted`: their response was lost. Pass the
-   * greatest receipt that has arrived, or 0. Set it only after the call has failed. Requires feature level 4.
+   * greatest receipt that has arrived, or 0. Set it only after the call has failed.
    *
    * @generated from field: optional uint64 unseen_after = 4;
    */
@@ -648,15 +646,15 @@ export type RejectRequest = Message$1<"synod.queue.v1.RejectRequest"> & {
   receipts: bigint[];
 
   /**
-   * Time until the messages can be delivered again. Not set: at once, to their earlier place in the queue. From feature level 5
-   * on, 0 with `excused` returns them to the end.
+   * Time until the messages can be delivered again. Not set: at once, to their earlier place in the queue.
+   * 0 with `excused` returns them to the end.
    *
    * @generated from field: optional uint64 delay_ms = 3;
    */
   delayMs?: bigint | undefined;
 
   /**
-   * No program has seen the messages, so these deliveries do not count. Requires feature level 3.
+   * No program has seen the messages, so these deliveries do not count.
    *
    * @generated from field: bool unstarted = 4;
    */
@@ -664,21 +662,20 @@ export type RejectRequest = Message$1<"synod.queue.v1.RejectRequest"> & {
 
   /**
    * The work was interrupted or postponed, and has not failed. These deliveries do not count toward the maximum.
-   * Requires feature level 4.
    *
    * @generated from field: bool excused = 5;
    */
   excused: boolean;
 
   /**
-   * Why the work has failed. The first 1,024 bytes are stored. Empty: the last error stays. Requires feature level 4.
+   * Why the work has failed. The first 1,024 bytes are stored. Empty: the last error stays.
    *
    * @generated from field: string error = 6;
    */
   error: string;
 
   /**
-   * The messages cannot be processed, and become dead letters at once. Requires feature level 4.
+   * The messages cannot be processed, and become dead letters at once.
    *
    * @generated from field: bool dead = 7;
    */
@@ -1156,7 +1153,7 @@ export type LenResponse = Message$1<"synod.queue.v1.LenResponse"> & {
   waiting: bigint;
 
   /**
-   * The part of `delayed` whose last delivery has failed, from feature level 4 on.
+   * The part of `delayed` whose last delivery has failed.
    *
    * @generated from field: uint64 retrying = 6;
    */
@@ -1819,7 +1816,7 @@ export const Queue: GenService<{
     output: typeof GetResponseSchema;
   },
   /**
-   * Removes the message with an ID, in any state. The ID can then be used again. Requires feature level 4.
+   * Removes the message with an ID, in any state. The ID can then be used again.
    *
    * @generated from rpc synod.queue.v1.Queue.Cancel
    */
@@ -1829,7 +1826,7 @@ export const Queue: GenService<{
     output: typeof CancelResponseSchema;
   },
   /**
-   * Makes the message with an ID ready now, if it is delayed, retrying or dead. Requires feature level 4.
+   * Makes the message with an ID ready now, if it is delayed, retrying or dead.
    *
    * @generated from rpc synod.queue.v1.Queue.Retry
    */
@@ -1840,7 +1837,7 @@ export const Queue: GenService<{
   },
   /**
    * Pauses or resumes the queue. A paused queue accepts pushes, but Receive, Pop and Move get no messages. New options do not end a
-   * pause. Requires feature level 5.
+   * pause.
    *
    * @generated from rpc synod.queue.v1.Queue.SetPaused
    */
@@ -1860,7 +1857,7 @@ export const Queue: GenService<{
     output: typeof ListWindowsResponseSchema;
   },
   /**
-   * Adds duplicate windows without messages, for an import. An ID that is in use stays as it is. Requires feature level 5.
+   * Adds duplicate windows without messages, for an import. An ID that is in use stays as it is.
    *
    * @generated from rpc synod.queue.v1.Queue.AddWindows
    */
@@ -1890,7 +1887,7 @@ export const Queue: GenService<{
     output: typeof RedriveResponseSchema;
   },
   /**
-   * As Redrive, for one dead letter. Requires feature level 2.
+   * As Redrive, for one dead letter.
    *
    * @generated from rpc synod.queue.v1.Queue.RedriveOne
    */

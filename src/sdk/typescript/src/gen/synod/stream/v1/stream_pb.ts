@@ -911,7 +911,7 @@ export type FetchRequest = Message$1<"synod.stream.v1.FetchRequest"> & {
   maxWaitMs?: bigint | undefined;
 
   /**
-   * Names the receiver in listings, up to 128 bytes. Requires feature level 4.
+   * Names the receiver in listings, up to 128 bytes.
    *
    * @generated from field: string worker = 6;
    */
@@ -1001,7 +1001,7 @@ export type Delivery = Message$1<"synod.stream.v1.Delivery"> & {
   lastError: string;
 
   /**
-   * Index of the command or timer that delivered the message, for Withdraw. 0 before feature level 4.
+   * Index of the command or timer that delivered the message, for Withdraw.
    *
    * @generated from field: uint64 index = 7;
    */
@@ -1030,7 +1030,7 @@ export type WithdrawRequest = Message$1<"synod.stream.v1.WithdrawRequest"> & {
   requestId: string;
 
   /**
-   * The session of the waiting request. 0: the session of this request. Requires feature level 2.
+   * The session of the waiting request. 0: the session of this request.
    *
    * @generated from field: uint64 session_id = 3;
    */
@@ -1038,7 +1038,7 @@ export type WithdrawRequest = Message$1<"synod.stream.v1.WithdrawRequest"> & {
 
   /**
    * Also return the deliveries of this request ID whose `index` is greater, as `unstarted`: their response was lost. Pass the
-   * greatest index that has arrived, or 0. Set it only after the call has failed. Requires feature level 4.
+   * greatest index that has arrived, or 0. Set it only after the call has failed.
    *
    * @generated from field: optional uint64 unseen_after = 4;
    */
@@ -1110,7 +1110,7 @@ export type AcknowledgeRequest = Message$1<"synod.stream.v1.AcknowledgeRequest">
   failed: boolean;
 
   /**
-   * With `failed`: the reason, as in Reject. Requires feature level 4.
+   * With `failed`: the reason, as in Reject.
    *
    * @generated from field: string error = 5;
    */
@@ -1163,7 +1163,7 @@ export type RejectRequest = Message$1<"synod.stream.v1.RejectRequest"> & {
   receipts: Uint8Array[];
 
   /**
-   * Time until the messages can be delivered again. Not set: at once. From feature level 5 on, 0 with `excused` lets the
+   * Time until the messages can be delivered again. Not set: at once. 0 with `excused` lets the
    * messages that the stream has now come first.
    *
    * @generated from field: optional uint64 delay_ms = 4;
@@ -1171,7 +1171,7 @@ export type RejectRequest = Message$1<"synod.stream.v1.RejectRequest"> & {
   delayMs?: bigint | undefined;
 
   /**
-   * No program has seen the messages, so these deliveries do not count. Requires feature level 3.
+   * No program has seen the messages, so these deliveries do not count.
    *
    * @generated from field: bool unstarted = 5;
    */
@@ -1179,14 +1179,13 @@ export type RejectRequest = Message$1<"synod.stream.v1.RejectRequest"> & {
 
   /**
    * The work was interrupted or postponed, and has not failed. These deliveries do not count toward the maximum.
-   * Requires feature level 4.
    *
    * @generated from field: bool excused = 6;
    */
   excused: boolean;
 
   /**
-   * Why the work has failed. The first 1,024 bytes are stored. Empty: the last error stays. Requires feature level 4.
+   * Why the work has failed. The first 1,024 bytes are stored. Empty: the last error stays.
    *
    * @generated from field: string error = 7;
    */
@@ -2136,7 +2135,7 @@ export const Stream: GenService<{
   },
   /**
    * Returns the failed messages of a consumer page by page, if the stream still has them. A consumer remembers up to 10,000
-   * failures, from feature level 2 on. Returns NOT_FOUND if the consumer does not exist.
+   * failures. Returns NOT_FOUND if the consumer does not exist.
    *
    * @generated from rpc synod.stream.v1.Stream.ListFailed
    */
@@ -2147,7 +2146,7 @@ export const Stream: GenService<{
   },
   /**
    * Lets a consumer deliver a failed message again, or forgets the failure. Returns RESOURCE_EXHAUSTED if the consumer has its
-   * maximum of pending messages. Requires feature level 2.
+   * maximum of pending messages.
    *
    * @generated from rpc synod.stream.v1.Stream.Redrive
    */

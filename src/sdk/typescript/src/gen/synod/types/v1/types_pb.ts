@@ -310,14 +310,14 @@ export type Limits = Message<"synod.types.v1.Limits"> & {
   objectBytes: bigint;
 
   /**
-   * Maximum size of the messages of streams and queues. 0: the greater of `object_bytes` and `state_bytes`. From feature level 3.
+   * Maximum size of the messages of streams and queues. 0: the greater of `object_bytes` and `state_bytes`.
    *
    * @generated from field: uint64 message_bytes = 12;
    */
   messageBytes: bigint;
 
   /**
-   * Maximum size of the primitives of each application. 0: no limit. From feature level 5.
+   * Maximum size of the primitives of each application. 0: no limit.
    *
    * @generated from field: uint64 application_bytes = 60;
    */
