@@ -41,7 +41,7 @@ impl AccessLevel {
         }
     }
 
-    /// The error for a user without this permission. It contains the commands with which an administrator grants it.
+    /// The error for a user without this permission. It says how an administrator grants it.
     /// `group` is `namespace/name`. Without `application`, the permission is for all applications.
     pub fn denial(self, user: &str, group: &str, application: Option<&str>) -> Error {
         let (namespace, name) = group.split_once('/').unwrap_or(("default", group));
@@ -51,8 +51,14 @@ impl AccessLevel {
             }
             None => ("all applications of group".to_owned(), name.to_owned()),
         };
-        let role =
-            format!("synod-{self}:{name}{}", application.map(|it| format!(":{it}")).unwrap_or_default());
+        let denied = format!("\"{user}\" cannot {self} {what} \"{group}\"");
+        if user.starts_with(CERTIFICATE_PREFIX) {
+            return Error::new(ErrorCode::Forbidden, format!("{denied}, because {NARROW_CERTIFICATE}"));
+        }
+        let role = match application {
+            Some(application) => format!("synod-{self}:{name}:{application}"),
+            None => format!("synod-{self}:{name}"),
+        };
         let rule = Rule {
             verb: self.verb(),
             resource: "partitiongroups.synod.dev/data",
@@ -60,27 +66,15 @@ impl AccessLevel {
             object: &object,
         };
         let commands = rule.commands(&role, user);
-        Error::new(
-            ErrorCode::Forbidden,
-            format!("\"{user}\" cannot {self} {what} \"{group}\": ask an administrator to run {commands}"),
-        )
+        Error::new(ErrorCode::Forbidden, format!("{denied}: ask an administrator to run {commands}"))
     }
 }
 
 /// Precedes the name of a client with a certificate, where the name of a user could be.
 pub const CERTIFICATE_PREFIX: &str = "certificate:";
 
-/// If a message is a [denial](AccessLevel::denial) for a client with a certificate: the same with the advice for such a client.
-///
-/// A denial can be the stored result of a logged command, which every release must compute alike. So the node rewrites it in the reply.
-pub fn advise_certificate(message: &str) -> Option<String> {
-    message.strip_prefix('"')?.strip_prefix(CERTIFICATE_PREFIX)?;
-    let (denied, _) = message.split_once("\": ask an administrator to run `kubectl")?;
-    Some(format!(
-        "{denied}\", because the scope of its certificate is too narrow: on Kubernetes, add the permission where the client is \
-         declared. On plain machines, run `synod group certificates --client NAME` with one `--allow` for each permission: read, write or delete"
-    ))
-}
+const NARROW_CERTIFICATE: &str = "the scope of its certificate is too narrow: on Kubernetes, add the permission where the client is \
+    declared. On plain machines, run `synod group certificates --client NAME` with one `--allow` for each permission: read, write or delete";
 
 /// One permission in RBAC.
 #[derive(Clone, Copy, Debug)]
@@ -125,7 +119,7 @@ impl fmt::Display for AccessLevel {
 
 /// The name of a binding between a role and a user, and the option for the user: arguments of `kubectl create
 /// rolebinding`. Different pairs have different names.
-pub fn role_binding(role: &str, user: &str) -> String {
+fn role_binding(role: &str, user: &str) -> String {
     let account = user.strip_prefix("system:serviceaccount:").filter(|account| account.contains(':'));
     let subject = match account {
         Some(account) => format!("--serviceaccount={}", Quoted(account)),
@@ -175,13 +169,11 @@ mod tests {
 
     #[test]
     fn only_a_client_with_a_certificate_gets_advice_about_its_scope() {
-        let advice =
-            |user| advise_certificate(AccessLevel::Write.denial(user, "shop/main", Some("orders")).message());
+        let message = |user| AccessLevel::Write.denial(user, "shop/main", Some("orders")).to_string();
         let expected = "\"certificate:cart\" cannot write application \"orders\" of group \"shop/main\", because the scope";
-        assert!(
-            advice("certificate:cart").is_some_and(|it| it.starts_with(expected) && !it.contains("kubectl"))
-        );
-        assert_eq!(advice("cart"), None);
+        let of_certificate = message("certificate:cart");
+        assert!(of_certificate.starts_with(expected) && !of_certificate.contains("kubectl"));
+        assert!(!message("cart").contains("scope"));
     }
 
     #[test]

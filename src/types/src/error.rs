@@ -218,10 +218,7 @@ impl Error {
         self.message = format!("{context}: {}", self.message);
         self
     }
-}
 
-/// Internal methods.
-impl Error {
     /// The cause, if code must distinguish it from others with the same code.
     pub const fn reason(&self) -> Option<Reason> {
         self.reason

@@ -12,7 +12,6 @@ macro_rules! features {
         $($level:literal => { $($(#[$doc:meta])* $name:ident,)* })*
     ) => {
         $(#[$enum_doc])*
-        #[allow(missing_docs)]
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum $enum {
             $($($(#[$doc])* $name,)*)*
@@ -37,76 +36,6 @@ macro_rules! features {
 features! {
     /// A command or a behavior that a partition can lack while it serves.
     Feature:
-    2 => {
-        WorkBudget,
-        QuotaByEffect,
-        PayloadsOnDisk,
-        SnapshotsWithFiles,
-        VolumeReserve,
-        WallTime,
-        NumberFloor,
-        ChosenSessions,
-        UniqueSessionIds,
-        WithdrawalBySession,
-        Transfers,
-        EqualWritesChangeVersion,
-        RetriesWithoutConflict,
-        CacheEntryLimit,
-        SemaphoreLimitForWaiters,
-        StoredLockDelay,
-        PromptDeadLetters,
-        RedriveOne,
-        TrackedDeliveries,
-        ConsumerExpiryAfterDeliveries,
-        ReclaimableChunks,
-        KeyspaceImport,
-        NoTakeoverAfterRestart,
-    }
-    3 => {
-        PayloadReferences,
-        ChangesInMemory,
-        LargeCommands,
-        VolumeGuard,
-        MessageLimit,
-        DiscardLost,
-        ExactReturns,
-        SharedBases,
-        NumbersByClock,
-        UnstartedMessages,
-        LastWriteOfEndedSession,
-        SharedStateLimit,
-        Journal,
-        PutWithoutPrevious,
-        LockAges,
-        FailureCauses,
-    }
-    4 => {
-        MemberSwaps,
-        ExpiredCountersEnd,
-        UnlimitedGuards,
-        LeaseGrace,
-        UncountedEnvelopes,
-        CompactionOnFullVolume,
-        ChunksOnFullVolume,
-        NamedMessageLimit,
-        MessageRecords,
-        KeyspaceMoves,
-        Epochs,
-    }
-    5 => {
-        DeclaredCopies,
-        Undo,
-        SeparateMapTtl,
-        DroppedChanges,
-        CoordinationReserve,
-        ApplicationLimit,
-        CrashBlame,
-        DeliveryCounts,
-        QueueControls,
-        PostponeToEnd,
-        RestoredDeliveries,
-        WindowImport,
-    }
     6 => {
         /// Each new leader advances the index to the clock, so fencing tokens also rise after a rollback of the volumes.
         TokensByClock,
@@ -140,20 +69,10 @@ features! {
         QuotaByEffect,
         /// New messages of streams and queues are in the table `Payloads`.
         PayloadsOnDisk,
-        /// Snapshots can refer to files instead of copying them.
-        SnapshotsWithFiles,
-        /// The leader rejects new messages and objects when its volume is nearly full.
-        VolumeReserve,
-        /// Log time follows wall time.
-        WallTime,
         /// After a recovery or a restore, the numbers of new primitives start at the floor of the partition.
         NumberFloor,
-        /// A client can choose the UUID of its session.
-        ChosenSessions,
         /// The ID of a session is unique in the group.
         UniqueSessionIds,
-        /// A withdrawal can name the session whose request waits.
-        WithdrawalBySession,
         /// Lists and queues can move items to another partition.
         Transfers,
         /// A write of equal bytes gives a new version, unless it has `skip_if_equal`.
@@ -178,9 +97,6 @@ features! {
         ReclaimableChunks,
         /// A keyspace can import data of etcd. New leases skip the IDs that exist.
         KeyspaceImport,
-        /// A backup of the protocol `Log` does not propose to lead without the primary after a restart.
-        /// This depends on the level that the replica supports.
-        NoTakeoverAfterRestart,
     }
     3 => {
         /// Results and events refer to the payloads of messages. The subject and size of a message are in memory.
@@ -193,32 +109,18 @@ features! {
         VolumeGuard,
         /// The messages of a partition have a limit of their own.
         MessageLimit,
-        /// An administrator can discard data of which no replica has an intact copy.
-        DiscardLost,
         /// A move that the destination rejects leaves its source as it was.
         ExactReturns,
-        /// The bases of a backup are compressed, and share their unchanged objects and messages.
-        SharedBases,
         /// The numbers of a restored group follow the clock, however many restores came before.
         NumbersByClock,
-        /// A message that no program has seen can be returned without counting as a delivery.
-        UnstartedMessages,
         /// A partition remembers the last write of an ended session, so it knows that a later one has not happened.
         LastWriteOfEndedSession,
-        /// The partitions of a set share the limit of the state.
-        SharedStateLimit,
-        /// The last entries of a log can be only in the journal of its node, which earlier versions do not read.
-        Journal,
-        /// A put can leave the previous value out of its result.
-        PutWithoutPrevious,
         /// Locks and semaphores store since when a request holds or waits.
         LockAges,
         /// A dead letter has the time and the cause of its failure.
         FailureCauses,
     }
     4 => {
-        /// One membership change promotes a learner and removes a voter.
-        MemberSwaps,
         /// A counter that its first use has created disappears when it expires.
         ExpiredCountersEnd,
         /// Any number of locks can guard a primitive.
@@ -241,18 +143,8 @@ features! {
         Epochs,
     }
     5 => {
-        /// A running partition can begin an epoch, because its volumes are copies.
-        DeclaredCopies,
-        /// A primitive can return from a backup into a running partition.
-        Undo,
-        /// A map can change only the TTL of an entry, or only its value.
-        SeparateMapTtl,
-        /// A snapshot has the last change of each primitive that its history lacks.
-        DroppedChanges,
         /// Locks, semaphores and elections can use half of the reserve of a full partition.
         CoordinationReserve,
-        /// The stored bytes of each application can have a limit.
-        ApplicationLimit,
         /// Messages that time out together are separated before one of them becomes a dead letter.
         CrashBlame,
         /// Queues and consumers count how their deliveries end.
@@ -263,8 +155,6 @@ features! {
         PostponeToEnd,
         /// A delivery that was in progress at the time of a backup does not count after a restore or an undo.
         RestoredDeliveries,
-        /// An import can add the duplicate windows of messages that have left their queue.
-        WindowImport,
     }
 }
 

@@ -27,7 +27,7 @@ pub mod space;
 mod state_pressure;
 mod time;
 
-pub use access::{AccessLevel, CERTIFICATE_PREFIX, Rule, advise_certificate, role_binding};
+pub use access::{AccessLevel, CERTIFICATE_PREFIX, Rule};
 pub use controller::{
     CONTROLLER_CA_CONFIG_MAP, CONTROLLER_CA_KEY, CONTROLLER_SERVICE, CONTROLLER_TOKEN_AUDIENCE,
 };

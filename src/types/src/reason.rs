@@ -6,7 +6,6 @@ macro_rules! reasons {
     ($($name:ident = $number:literal, $code:ident, $title:expr;)*) => {
         /// The cause of an error. The numbers are on the wire: they never change.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Reason {
             $(#[doc = concat!("A cause of `", stringify!($code), "`.")] $name = $number,)*
         }
@@ -22,7 +21,7 @@ macro_rules! reasons {
                 }
             }
 
-            /// The start of its messages, if all have the same. Older nodes compare it.
+            /// The start of its messages, if all have the same.
             pub const fn title(self) -> Option<&'static str> {
                 match self {
                     $(Self::$name => $title,)*
@@ -72,6 +71,8 @@ reasons! {
     KeyspaceFrozen = 35, Conflict, Some("the keyspace is frozen");
     // Only the gateway for etcd reports it, so it is never the result of a logged command.
     KeyspaceAwaitingImport = 36, Conflict, Some("the keyspace is awaiting an import");
+    // Only a client reports it, for a hibernated group.
+    NoNodes = 37, Unavailable, None;
     ApplicationFull = 60, ResourceExhausted, None;
 }
 

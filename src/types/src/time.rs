@@ -11,7 +11,7 @@ number! {
     ///
     /// It starts at the wall-clock time of the bootstrap and then advances with the monotonic clock of the leader. A
     /// new leader adds the time since it received the last entry. Log time never goes back, and does not follow a
-    /// wall clock that is set. From feature level 2 on, it skips the time in which no replica ran. Leases do not count that time.
+    /// wall clock that is set. It skips the time in which no replica ran. Leases do not count that time.
     LogTime, u64
 }
 
