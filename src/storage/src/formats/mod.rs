@@ -1,8 +1,8 @@
 //! Layout of every byte that this crate persists. Keep this page complete. A test checks each layout.
 //!
 //! Integers are little-endian. Checksums are CRC-32C (Castagnoli). Reserved bytes are written as zeros. If a reader
-//! finds other values there under a valid checksum, it reports that a newer version wrote them. Every version that was
-//! ever released stays readable. The code that writes keys and values into a snapshot defines their layout.
+//! finds other values there under a valid checksum, it reports that a newer version wrote them. Every version
+//! that a release has written stays readable. The code that writes keys and values into a snapshot defines their layout.
 //!
 //! In every version, a file has its magic and its version at the offsets below. So a reader recognizes a newer version
 //! without knowing the rest of its layout.
@@ -109,7 +109,7 @@
 //!
 //! # Snapshot, version 5
 //!
-//! From feature level 2 on, every new snapshot has this version. Without files, it is as
+//! Every new snapshot has this version. Without files, it is as
 //! version 4 with an empty list after the header. With files, it has these differences:
 //! - After the header comes a block of kind 4. It lists the files in ascending order: number (8), size (8), checksum (8).
 //! - The [tables with files](crate::state::Table::is_in_files) have the records below instead of their pairs: first all
@@ -155,8 +155,8 @@ pub(crate) const SEGMENT_MAGIC: [u8; 8] = *b"SYNODWAL";
 pub(crate) const SEGMENT_VERSION: u32 = 1;
 
 pub(crate) const SNAPSHOT_MAGIC: [u8; 8] = *b"SYNODSNP";
-pub(crate) const SNAPSHOT_VERSION: u32 = 4;
-pub(crate) const SNAPSHOT_WITH_FILES_VERSION: u32 = 5;
+pub(crate) const SNAPSHOT_WITHOUT_FILES_VERSION: u32 = 4;
+pub(crate) const SNAPSHOT_VERSION: u32 = 5;
 pub(crate) const FIRST_SNAPSHOT_VERSION: u32 = 1;
 
 pub(crate) const IDENTITY_MAGIC: [u8; 8] = *b"SYNOD-ID";

@@ -9,7 +9,7 @@ use synod_types::{LogIndex, MemberId, PartitionId, Term};
 use crate::disk::{Disk, SimDisk};
 use crate::identity::{Identity, Stage};
 use crate::snapshot::{Progress, SnapshotId, SnapshotMeta, SnapshotStore};
-use crate::state::{ChunkDir, FileThresholds, MemoryStore, StateStore, Table};
+use crate::state::{ChunkDir, FileThresholds, MemoryStore, StateRead, StateStore, Table};
 use crate::wal::{Batch, Entry, EntryKind, HardState, SnapshotMark, Wal, WalOptions};
 
 /// The bytes as hexadecimal digits, eight bytes per row.
@@ -46,24 +46,26 @@ fn segment_layout_is_stable() {
 }
 
 #[test]
-fn snapshot_layout_is_stable() {
+fn snapshot_of_version_4_is_read() {
     let disk = SimDisk::new(1);
-    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let store = SnapshotStore::open(shared, Path::new("/s")).unwrap();
+    let store = SnapshotStore::open(Arc::new(disk.clone()), Path::new("/s")).unwrap();
+    let digits = SNAPSHOT_OF_VERSION_4.concat();
+    let byte_at = |start| u8::from_str_radix(&digits[start..start + 2], 16).unwrap();
+    let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte_at).collect();
+    disk.write_file(Path::new("/s/000000000000001f-0000000000000002.snapshot"), &bytes).unwrap();
+
+    let id = SnapshotId { index: LogIndex(0x1f), term: Term(2) };
+    let reader = store.reader(id).unwrap();
+    assert_eq!(reader.meta(), &SnapshotMeta { id, header: Bytes::from_static(b"own") });
     let mut state = MemoryStore::default();
-    state.put(Table::Data, b"key", b"value").unwrap();
-    let meta = SnapshotMeta {
-        id: SnapshotId { index: LogIndex(0x1f), term: Term(2) },
-        header: Bytes::from_static(b"own"),
+    let mut sections = Vec::new();
+    let add_section = &mut |number, key: &[u8], value: &[u8]| {
+        sections.push((number, key.to_vec(), value.to_vec()));
+        Ok(())
     };
-    let mut writer = store.writer(&meta, state.snapshot()).unwrap();
-    assert_eq!(writer.step(1000).unwrap(), Progress::Done);
-    writer.section(200, b"k", b"").unwrap();
-    writer.finish().unwrap();
-    let name = "000000000000001f-0000000000000002.snapshot";
-    assert_eq!(disk.list(Path::new("/s")).unwrap(), [name]);
-    let bytes = disk.contents(&Path::new("/s").join(name)).unwrap();
-    assert_eq!(rows(&bytes), SNAPSHOT);
+    reader.load(&mut state, add_section).unwrap();
+    assert_eq!(state.get(Table::Data, b"key").unwrap().unwrap().to_vec(), b"value");
+    assert_eq!(sections, [(200, b"k".to_vec(), Vec::new())]);
 }
 
 #[test]
@@ -78,9 +80,10 @@ fn layout_of_a_snapshot_with_files_is_stable() {
     state.put(Table::Payloads, b"p1", b"in memory, but too long for the index").unwrap();
     state.put(Table::Payloads, b"p2", b"i").unwrap();
     let meta = SnapshotMeta { id: SnapshotId { index: LogIndex(0x1f), term: Term(2) }, header: Bytes::new() };
-    let mut writer = store.writer_with_files(&meta, state.snapshot()).unwrap();
+    let mut writer = store.writer(&meta, state.snapshot()).unwrap();
     assert_eq!(writer.step(1000).unwrap(), Progress::Done);
-    let snapshot = disk.contents(&writer.finish().unwrap().path).unwrap();
+    writer.finish().unwrap();
+    let snapshot = disk.contents(Path::new("/s/000000000000001f-0000000000000002.snapshot")).unwrap();
     let name = "0000000000000001-00000012-d80eacd4e122ac12.chunk";
     assert_eq!(
         (disk.list(Path::new("/c")).unwrap(), rows(&snapshot).concat()),
@@ -90,13 +93,13 @@ fn layout_of_a_snapshot_with_files_is_stable() {
 }
 
 #[test]
-fn snapshot_that_could_refer_to_files_has_version_5_without_any() {
+fn snapshot_without_files_has_version_5() {
     let disk = SimDisk::new(1);
     let store = SnapshotStore::open(Arc::new(disk.clone()), Path::new("/s")).unwrap();
     let mut state = MemoryStore::default();
     state.put(Table::Data, b"key", b"value").unwrap();
     let meta = SnapshotMeta { id: SnapshotId { index: LogIndex(0x1f), term: Term(2) }, header: Bytes::new() };
-    let mut writer = store.writer_with_files(&meta, state.snapshot()).unwrap();
+    let mut writer = store.writer(&meta, state.snapshot()).unwrap();
     assert_eq!(writer.step(1000).unwrap(), Progress::Done);
     let bytes = disk.contents(&writer.finish().unwrap().path).unwrap();
     assert_eq!(&bytes[..12], b"SYNODSNP\x05\0\0\0");
@@ -186,7 +189,7 @@ const RECORDS: [&str; 30] = [
     "0500000000000000",
 ];
 
-const SNAPSHOT: [&str; 17] = [
+const SNAPSHOT_OF_VERSION_4: [&str; 17] = [
     "53594e4f44534e50",
     "0400000000000000",
     "3adb35ab13000000",

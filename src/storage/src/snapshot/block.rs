@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use super::error::{Result, SnapshotError};
 use crate::disk::DiskFile;
 use crate::fields::Fields;
-use crate::formats::{FIRST_SNAPSHOT_VERSION, SNAPSHOT_MAGIC, SNAPSHOT_VERSION, SNAPSHOT_WITH_FILES_VERSION};
+use crate::formats::{
+    FIRST_SNAPSHOT_VERSION, SNAPSHOT_MAGIC, SNAPSHOT_VERSION, SNAPSHOT_WITHOUT_FILES_VERSION,
+};
 use crate::state::StateHash;
 
 /// Length of the file's prefix, before the first block.
@@ -183,10 +185,10 @@ impl<'a> BlockReader<'a> {
             return Err(reader.damaged("wrong magic number or prefix"));
         }
         let version = fields.u32().unwrap_or_default();
-        if version > SNAPSHOT_WITH_FILES_VERSION {
+        if version > SNAPSHOT_VERSION {
             return Err(reader.newer(format!("format version {version}")));
         }
-        if (FIRST_SNAPSHOT_VERSION + 1..SNAPSHOT_VERSION).contains(&version) {
+        if (FIRST_SNAPSHOT_VERSION + 1..SNAPSHOT_WITHOUT_FILES_VERSION).contains(&version) {
             return Err(SnapshotError::OlderVersion { path: reader.path, version });
         }
         if version < FIRST_SNAPSHOT_VERSION || found != prefix(version) {
@@ -224,7 +226,7 @@ impl<'a> BlockReader<'a> {
             [1, 0, 0, 0] => BlockKind::Header,
             [2, 0, 0, 0] => BlockKind::Records,
             [3, 0, 0, 0] => BlockKind::Footer,
-            [4, 0, 0, 0] if self.version == SNAPSHOT_WITH_FILES_VERSION => BlockKind::Files,
+            [4, 0, 0, 0] if self.version == SNAPSHOT_VERSION => BlockKind::Files,
             _ => return Err(self.newer(format!("block kind {kind:?}"))),
         };
         self.chain = chain;

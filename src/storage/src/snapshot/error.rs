@@ -98,7 +98,7 @@ pub enum SnapshotError {
         /// Announced size of the snapshot.
         total: u64,
     },
-    /// A received file does not match its name, or a received snapshot refers to a file that was not received.
+    /// A received snapshot refers to a file of its sender, so it cannot become a snapshot of this replica.
     #[error("the file {file} of the snapshot is missing or damaged")]
     InvalidFile {
         /// The file.

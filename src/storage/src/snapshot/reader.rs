@@ -13,7 +13,7 @@ use super::preload::DamagedFiles;
 use super::{SECTION_FIRST, SnapshotFile, SnapshotId, SnapshotMeta};
 use crate::disk::{Disk, DiskFile};
 use crate::fields::Fields;
-use crate::formats::{FIRST_SNAPSHOT_VERSION, SNAPSHOT_WITH_FILES_VERSION};
+use crate::formats::{FIRST_SNAPSHOT_VERSION, SNAPSHOT_VERSION};
 use crate::state::{ChunkDir, ChunkFile, ChunkId, Fault, FileTables, Loader, StateHash, StateStore, Table};
 
 /// Maximum size of a chunk for sending, in bytes.
@@ -63,18 +63,9 @@ impl SnapshotReader {
         Ok(Self { file, path: path.to_owned(), bytes, meta, version, ids, files: None })
     }
 
-    /// The files that the snapshot refers to. Another replica needs them before it receives the snapshot.
+    /// The files that the snapshot refers to.
     pub fn file_ids(&self) -> &[ChunkId] {
         &self.ids
-    }
-
-    /// Reads and checks one of these files.
-    ///
-    /// # Errors
-    /// [`SnapshotError::InvalidFile`] if it is not one of them, and [`SnapshotError::State`] if it is damaged.
-    pub fn read_file(&self, id: ChunkId) -> Result<Bytes> {
-        let file = self.ids.binary_search(&id).ok().and_then(|at| self.handles().get(at));
-        Ok(file.ok_or(SnapshotError::InvalidFile { file: id })?.read_all()?.into())
     }
 
     pub(super) fn handles(&self) -> &[ChunkFile] {
@@ -122,15 +113,7 @@ impl SnapshotReader {
     /// # Errors
     /// As [`SnapshotReader::open`].
     pub fn verify(&self) -> Result<()> {
-        self.verify_paced(&mut |_| {})
-    }
-
-    /// As [`SnapshotReader::verify`]. Calls `pause` with the size of each record of the state.
-    ///
-    /// # Errors
-    /// As [`SnapshotReader::open`].
-    pub fn verify_paced(&self, pause: &mut dyn FnMut(u64)) -> Result<()> {
-        verify_content(self, pause)?;
+        verify_content(self, &mut |_| {})?;
         self.check_files(DamagedFiles::Rejected)
     }
 
@@ -175,7 +158,7 @@ impl SnapshotReader {
         };
         let tables = self.files.as_ref().map(|(dir, _)| FileTables::new(Some(dir.clone())));
         if tables.is_none() && !self.ids.is_empty() {
-            return Err(Fault("the snapshot refers to files: open it with their directory".into()).into());
+            return Err(Fault::new("the snapshot refers to files: open it with their directory").into());
         }
         let mut loader = Loader::new(self.handles(), tables);
         let footer = self.visit(put, &mut loader, section, &mut |_| {}, &mut loaded.unwrap_or_default())?;
@@ -282,7 +265,8 @@ impl SnapshotReader {
     }
 }
 
-/// As [`SnapshotReader::verify_paced`], without the files that it refers to. Their values are repaired one by one.
+/// As [`SnapshotReader::verify`], without the files that it refers to. Their values are repaired one by one. Calls
+/// `pause` with the size of each record of the state.
 ///
 /// # Errors
 /// As [`SnapshotReader::open`].
@@ -302,7 +286,7 @@ pub fn verify_content(reader: &SnapshotReader, pause: &mut dyn FnMut(u64)) -> Re
 /// Reads the blocks before the records.
 fn read_meta(blocks: &mut BlockReader<'_>) -> Result<(SnapshotMeta, Vec<ChunkId>)> {
     let meta = read_header(blocks)?;
-    if blocks.version != SNAPSHOT_WITH_FILES_VERSION {
+    if blocks.version != SNAPSHOT_VERSION {
         return Ok((meta, Vec::new()));
     }
     let (kind, payload) = blocks.next()?;

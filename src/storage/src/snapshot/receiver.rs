@@ -4,12 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::error::{Result, SnapshotError};
-use super::files::{
-    Files, {self},
-};
 use super::temporary::TemporaryFile;
 use super::{SnapshotFile, SnapshotId, SnapshotReader};
 use crate::disk::{Disk, DiskFile};
+use crate::state::ChunkDir;
 
 /// Number of received bytes after which the file is synced.
 const SYNC_BYTES: u64 = 8 * 1_048_576;
@@ -23,7 +21,7 @@ pub struct SnapshotReceiver {
     unsynced_bytes: u64,
     file: Box<dyn DiskFile>,
     temporary: TemporaryFile,
-    files: Option<Arc<Files>>,
+    chunks: Option<Arc<ChunkDir>>,
 }
 
 impl SnapshotReceiver {
@@ -32,7 +30,7 @@ impl SnapshotReceiver {
         dir: &Path,
         id: SnapshotId,
         total_bytes: u64,
-        files: Option<Arc<Files>>,
+        chunks: Option<Arc<ChunkDir>>,
     ) -> Result<Self> {
         let (temporary, file) = TemporaryFile::create(disk, dir, id, "receiving")?;
         Ok(Self {
@@ -43,7 +41,7 @@ impl SnapshotReceiver {
             unsynced_bytes: 0,
             file,
             temporary,
-            files,
+            chunks,
         })
     }
 
@@ -77,21 +75,20 @@ impl SnapshotReceiver {
         Ok(())
     }
 
-    /// Checks the received data and makes it a snapshot. Durable on return.
+    /// Checks the received data and makes it a snapshot. Durable on return. One that refers to files needs [`open_foreign`].
     ///
     /// # Errors
     /// [`SnapshotError::Incomplete`], [`SnapshotError::WrongSnapshot`], [`SnapshotError::Damaged`],
     /// [`SnapshotError::InvalidFile`], [`SnapshotError::NewerVersion`], and disk errors. There is no new snapshot then, except that there might be one
     /// if only the last sync of the directory failed.
     pub fn finish(self) -> Result<SnapshotFile> {
-        let mut reader = self.open()?;
-        self.file.sync_data()?;
+        let reader = self.open()?;
         if let Some(first) = reader.file_ids().first() {
-            let files = self.files.as_ref().ok_or(SnapshotError::InvalidFile { file: *first })?;
-            reader.files = Some(files.take_received(reader.file_ids())?);
+            return Err(SnapshotError::InvalidFile { file: *first });
         }
+        self.file.sync_data()?;
         reader.verify()?;
-        let path = files::install(self.temporary, self.id, reader.files.as_ref())?;
+        let path = self.temporary.install(self.id)?;
         Ok(SnapshotFile { id: self.id, path, bytes: self.total_bytes })
     }
 
@@ -115,9 +112,10 @@ impl SnapshotReceiver {
 /// As [`SnapshotReceiver::finish`].
 pub fn open_foreign(receiver: &SnapshotReceiver) -> Result<SnapshotReader> {
     let mut reader = receiver.open()?;
-    if let Some(dir) =
-        receiver.files.as_ref().filter(|_| !reader.file_ids().is_empty()).map(|files| files.dir.foreign())
+    if let Some(chunks) = &receiver.chunks
+        && !reader.file_ids().is_empty()
     {
+        let dir = chunks.foreign();
         reader.files = Some((dir.clone(), reader.file_ids().iter().map(|id| dir.listed(*id)).collect()));
     }
     Ok(reader)

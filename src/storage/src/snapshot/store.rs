@@ -4,10 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::error::{Result, SnapshotError};
-use super::files::Files;
 use super::{SnapshotId, SnapshotMeta, SnapshotReader, SnapshotReceiver, SnapshotWriter, temporary};
 use crate::disk::{Disk, remove_if_exists};
-use crate::formats::{SNAPSHOT_VERSION, SNAPSHOT_WITH_FILES_VERSION};
 use crate::state::{ChunkDir, StateSnapshot};
 use crate::{DamagedFiles, verify_content};
 
@@ -19,8 +17,8 @@ pub struct SnapshotStore {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
     block_bytes: usize,
-    /// The files that snapshots can refer to.
-    pub(super) files: Option<Arc<Files>>,
+    /// The directory of the files that snapshots can refer to.
+    pub(super) chunks: Option<Arc<ChunkDir>>,
 }
 
 /// The newest intact snapshot, and the newer damaged ones.
@@ -45,7 +43,7 @@ impl SnapshotStore {
             }
         }
         disk.sync_dir(dir)?;
-        Ok(Self { disk, dir: dir.to_owned(), block_bytes: BLOCK_BYTES, files: None })
+        Ok(Self { disk, dir: dir.to_owned(), block_bytes: BLOCK_BYTES, chunks: None })
     }
 
     /// The snapshots in a directory, without the changes that [`SnapshotStore::open`] makes. `None` if it does not exist.
@@ -57,7 +55,7 @@ impl SnapshotStore {
             disk,
             dir: dir.to_owned(),
             block_bytes: BLOCK_BYTES,
-            files: None,
+            chunks: None,
         }))
     }
 
@@ -65,7 +63,7 @@ impl SnapshotStore {
     /// [sweep](SnapshotStore::sweep).
     #[must_use]
     pub fn with_chunks(self, dir: Arc<ChunkDir>) -> Self {
-        Self { files: Some(Arc::new(Files::new(dir))), ..self }
+        Self { chunks: Some(dir), ..self }
     }
 
     #[cfg(test)]
@@ -90,7 +88,7 @@ impl SnapshotStore {
     /// # Errors
     /// [`SnapshotError::WrongSnapshot`] if the ID in the file differs from its name, and as [`SnapshotReader::open`].
     pub fn reader(&self, id: SnapshotId) -> Result<SnapshotReader> {
-        let chunks = self.files.as_ref().map(|files| &files.dir);
+        let chunks = self.chunks.as_ref();
         let _listing = chunks.map(|dir| dir.lock_listing());
         let mut reader = SnapshotReader::open(&*self.disk, &id.path(&self.dir))?;
         if let Some(dir) = chunks.filter(|_| !reader.file_ids().is_empty()) {
@@ -134,34 +132,14 @@ impl SnapshotStore {
         Ok(Newest { reader: None, damaged })
     }
 
-    /// Starts a snapshot of a state. When finished, it replaces a snapshot with the same ID.
+    /// Starts a snapshot of a state. That of a large state refers to its files. When finished, it replaces a snapshot with the
+    /// same ID.
     ///
     /// # Errors
     /// [`SnapshotError::TooLarge`] if the header is too large, and disk errors.
     pub fn writer(&self, meta: &SnapshotMeta, state: Box<dyn StateSnapshot>) -> Result<SnapshotWriter> {
-        SnapshotWriter::create(&self.disk, &self.dir, meta, state, None, SNAPSHOT_VERSION, self.block_bytes)
-    }
-
-    /// As [`SnapshotStore::writer`], but the snapshot of a large state refers to its files. Releases before feature level 2
-    /// reject its format, also without files. They would take an unknown section of their own format for damage.
-    ///
-    /// # Errors
-    /// As [`SnapshotStore::writer`].
-    pub fn writer_with_files(
-        &self,
-        meta: &SnapshotMeta,
-        state: Box<dyn StateSnapshot>,
-    ) -> Result<SnapshotWriter> {
-        let chunks = self.files.as_ref().map(|files| &files.dir);
-        SnapshotWriter::create(
-            &self.disk,
-            &self.dir,
-            meta,
-            state,
-            chunks,
-            SNAPSHOT_WITH_FILES_VERSION,
-            self.block_bytes,
-        )
+        let chunks = self.chunks.as_ref();
+        SnapshotWriter::create(&self.disk, &self.dir, meta, state, chunks, self.block_bytes)
     }
 
     /// Starts to receive a snapshot of `total_bytes` from a peer.
@@ -169,7 +147,7 @@ impl SnapshotStore {
     /// # Errors
     /// Disk errors.
     pub fn receiver(&self, id: SnapshotId, total_bytes: u64) -> Result<SnapshotReceiver> {
-        SnapshotReceiver::create(&self.disk, &self.dir, id, total_bytes, self.files.clone())
+        SnapshotReceiver::create(&self.disk, &self.dir, id, total_bytes, self.chunks.clone())
     }
 
     /// Removes all snapshots except the newest `keep`, durably, and the files that only they needed. Call it only when the newest snapshot is known to be
@@ -186,7 +164,6 @@ impl SnapshotStore {
         if !old.is_empty() {
             self.disk.sync_dir(&self.dir)?;
         }
-        self.files.iter().for_each(|files| files.forget_received());
         self.sweep()
     }
 

@@ -224,7 +224,7 @@ fn newest_does_not_skip_a_snapshot_of_another_version() {
     for bit in [1, 2] {
         disk.flip_bit(&id(20).path(Path::new(DIR)), 8, bit).unwrap();
     }
-    assert!(matches!(store.newest().map(|_| ()), Err(SnapshotError::OlderVersion { version: 2, .. })));
+    assert!(matches!(store.newest().map(|_| ()), Err(SnapshotError::OlderVersion { version: 3, .. })));
     disk.flip_bit(&id(20).path(Path::new(DIR)), 8, 2).unwrap();
     assert!(matches!(store.newest().map(|_| ()), Err(SnapshotError::NewerVersion { .. })));
 }

@@ -8,7 +8,7 @@ use super::error::{Result, SnapshotError};
 use super::temporary::TemporaryFile;
 use super::{SECTION_FIRST, SnapshotFile, SnapshotId, SnapshotMeta, files};
 use crate::disk::Disk;
-use crate::formats::SNAPSHOT_WITH_FILES_VERSION;
+use crate::formats::SNAPSHOT_VERSION;
 use crate::state::{ChunkDir, ChunkFile, ChunkId, Records, StatePairs, StateSnapshot};
 
 /// The result of a step.
@@ -33,21 +33,20 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// The snapshot can refer to the files of the state that are in `chunks`. That needs a `version` with files.
+    /// The snapshot can refer to the files of the state that are in `chunks`.
     pub(super) fn create(
         disk: &Arc<dyn Disk>,
         dir: &Path,
         meta: &SnapshotMeta,
         state: Box<dyn StateSnapshot>,
         chunks: Option<&Arc<ChunkDir>>,
-        version: u32,
         block_bytes: usize,
     ) -> Result<Self> {
         let bytes = meta.header.len() as u64;
         u32::try_from(bytes + 16).map_err(|_| SnapshotError::TooLarge { bytes })?;
         let with_files = chunks.and_then(|dir| Some((dir.clone(), state.file_tables()?.into_records(dir)?)));
         let (temporary, file) = TemporaryFile::create(disk, dir, meta.id, "writing")?;
-        let mut blocks = BlockWriter::start(file, version, block_bytes)?;
+        let mut blocks = BlockWriter::start(file, SNAPSHOT_VERSION, block_bytes)?;
         let id = meta.id;
         let start = [id.index.get().to_le_bytes(), id.term.get().to_le_bytes()].concat();
         blocks.write(BlockKind::Header, &[&start, &meta.header[..]].concat())?;
@@ -61,10 +60,8 @@ impl SnapshotWriter {
             }
             None => (Box::new(numbered(StatePairs::new(state))), None),
         };
-        if version == SNAPSHOT_WITH_FILES_VERSION {
-            let ids = files.iter().flat_map(|(_, files)| files).map(ChunkFile::id);
-            blocks.write(BlockKind::Files, &ChunkId::encode_all(ids))?;
-        }
+        let ids = files.iter().flat_map(|(_, files)| files).map(ChunkFile::id);
+        blocks.write(BlockKind::Files, &ChunkId::encode_all(ids))?;
         Ok(Self { id, records: Some(records), files, blocks, temporary, footer })
     }
 

@@ -38,20 +38,63 @@ pub(crate) use sizes::Size;
 use synod_types::{Error, ErrorCode};
 
 /// The engine failed to read or write. Its state might no longer match the log, unless the fault is only of a read.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("state store: {0}")]
-pub struct Fault(pub String);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+#[error("state store: {message}")]
+pub struct Fault {
+    cause: Cause,
+    message: Box<str>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    File,
+    Unreadable,
+    Aborted,
+    Other,
+}
 
 impl Fault {
-    const OF_FILE: &str = "cannot read a chunk: ";
+    /// A fault that no caller distinguishes from others.
+    pub fn new(message: impl Into<String>) -> Self {
+        Self::because(Cause::Other, message.into())
+    }
+
+    /// A stored record cannot be decoded: a newer version of Synod wrote it, or it is damaged.
+    pub fn unreadable(name: &str) -> Self {
+        Self::because(Cause::Unreadable, format!("cannot read a stored {name}: unknown format or damaged"))
+    }
+
+    /// A wrapper of the store ends the current operation. The store is intact.
+    pub fn aborted(message: impl Into<String>) -> Self {
+        Self::because(Cause::Aborted, message.into())
+    }
 
     fn of_file(detail: impl std::fmt::Display) -> Self {
-        Self(format!("{}{detail}", Self::OF_FILE))
+        Self::because(Cause::File, format!("cannot read a chunk: {detail}"))
+    }
+
+    fn because(cause: Cause, message: String) -> Self {
+        Self { cause, message: message.into() }
+    }
+
+    /// What has failed.
+    pub fn message(&self) -> &str {
+        &self.message
     }
 
     /// Whether a file could not be read. Another attempt can succeed, after a repair or without one.
     pub fn is_of_file(&self) -> bool {
-        self.0.starts_with(Self::OF_FILE)
+        self.cause == Cause::File
+    }
+
+    /// Whether this is [`Fault::unreadable`], which is the same on all replicas.
+    pub fn is_unreadable(&self) -> bool {
+        self.cause == Cause::Unreadable
+    }
+
+    /// Whether this is [`Fault::aborted`].
+    pub fn is_aborted(&self) -> bool {
+        self.cause == Cause::Aborted
     }
 }
 
@@ -276,7 +319,7 @@ pub trait StateStore: StateRead + Send {
     /// # Errors
     /// [`Fault`] if the engine does not use such files.
     fn set_file_tables(&mut self, _tables: FileTables) -> Result<(), Fault> {
-        Err(Fault("the engine cannot use the files of a snapshot".into()))
+        Err(Fault::new("the engine cannot use the files of a snapshot"))
     }
 
     /// How many keys were set or removed in this store. It differs between replicas.

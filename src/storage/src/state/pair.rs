@@ -123,7 +123,7 @@ impl Pair {
 
 #[inline]
 fn key_length(bytes: usize) -> Result<u32, Fault> {
-    u32::try_from(bytes).map_err(|_| Fault(format!("a key has {bytes} bytes: use less than 4 GiB")))
+    u32::try_from(bytes).map_err(|_| Fault::new(format!("a key has {bytes} bytes: use less than 4 GiB")))
 }
 
 /// The length of the common prefix of two keys.

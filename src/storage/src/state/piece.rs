@@ -6,8 +6,9 @@
 //! Source: the repair of single blocks in TigerBeetle, and Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage".
 
 use std::fmt;
-// With `parking_lot`, the released `History` would not be `RefUnwindSafe`.
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::chunk_dir::{ChunkFile, ChunkId, OpenFile};
 use super::pair::Pair;
@@ -142,7 +143,7 @@ impl Piece {
     }
 
     fn source(&self) -> MutexGuard<'_, Source> {
-        self.0.1.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.1.lock()
     }
 }
 

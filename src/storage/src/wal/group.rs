@@ -71,6 +71,7 @@ impl Group {
 
     /// Takes the offset and the bytes that are neither written nor taken. The next write must not start a segment.
     pub(super) fn take_copy(&mut self) -> (u64, &[u8]) {
+        debug_assert!(self.ended.is_empty(), "a copy lies within one segment");
         let from = std::mem::replace(&mut self.copied, self.buffer.len());
         (self.last.offset + from as u64, self.buffer.split_at(from).1)
     }

@@ -35,6 +35,9 @@ use crate::fields::Fields;
 
 const VERSION: Term = Term(1);
 
+/// The journal takes no copies while it needs more segments.
+const SEGMENTS_MAX: u64 = 3;
+
 /// How the name of a marker begins.
 const MARKER: &str = "journal-";
 
@@ -99,19 +102,21 @@ impl Membership {
         }
     }
 
+    /// Tells the journal from which entry on it must keep the copies of this log.
     fn set_need(&self, index: Option<LogIndex>) {
         self.invitation.members.lock().entry(self.salt).and_modify(|member| member.needs = index);
     }
 }
 
-/// Internal methods.
+/// Joining and leaving a journal.
 impl Wal {
     /// Lets a journal make writes durable from now on.
     ///
     /// # Errors
     /// Disk errors. The log continues without the journal.
     pub fn join_journal(&mut self, invitation: Invitation) -> Result<()> {
-        let (disk, path) = (&self.files.disk, marker(&self.files.dir, invitation.journal));
+        let disk = &self.files.disk;
+        let path = marker(&self.files.dir, invitation.journal);
         // Even an attempt can leave a marker, which only this journal can remove.
         invitation
             .members
@@ -137,8 +142,10 @@ impl Wal {
     /// As [`Wal::sync`], and disk errors.
     pub fn leave_journal(&mut self) -> Result<()> {
         self.sync()?;
-        let Some(Membership { invitation, salt, .. }) = self.journal.take() else { return Ok(()) };
-        let (disk, dir) = (&*self.files.disk, &self.files.dir);
+        let Some(Membership { invitation, salt, since }) = self.journal.take() else { return Ok(()) };
+        debug_assert!(since.is_none(), "a log that has synced needs no copy");
+        let disk = &*self.files.disk;
+        let dir = &self.files.dir;
         if disk.exists(dir)? {
             remove_if_exists(disk, &marker(dir, invitation.journal))?;
             disk.sync_dir(dir)?;
@@ -159,9 +166,10 @@ pub struct Journal {
 struct Open {
     wal: Wal,
     invitation: Invitation,
+    /// The entry of the last copy.
     last: LogIndex,
     /// The journal states that no log needs the entries up to this one.
-    released: LogIndex,
+    unneeded: LogIndex,
     /// The size of all copies so far.
     bytes: u64,
 }
@@ -214,16 +222,15 @@ impl Journal {
 
     /// Takes the salt from the markers, because the headers can be damaged.
     fn replay_damaged(&self, logs: &[PathBuf]) -> Result<()> {
-        let (disk, mut salts) = (&*self.disk, BTreeSet::new());
+        let disk = &*self.disk;
+        let mut salts = BTreeSet::new();
         for log in logs {
             if disk.exists(log)? {
-                let names = disk.list(log)?;
-                salts.extend(
-                    names.iter().filter_map(|name| u64::from_str_radix(name.strip_prefix(MARKER)?, 16).ok()),
-                );
+                salts.extend(disk.list(log)?.iter().filter_map(|name| salt_of_marker(name)));
             }
         }
         let replay = |salt: u64| self.replay_remains(logs, salt, &salvage::read(disk, &self.dir, salt)?);
+        // Try all, even after an error.
         let outcomes: Vec<_> = salts.into_iter().map(replay).collect();
         outcomes.into_iter().collect()
     }
@@ -232,6 +239,7 @@ impl Journal {
         let copies = remains.entries.iter().map(|entry| Copied::decode(entry, &self.dir));
         let copies = copies.collect::<Result<Vec<_>>>()?;
         let gap = remains.last_lost.map(|lost| remains.entries.partition_point(|entry| entry.index <= lost));
+        // Try all, even after an error.
         let outcomes: Vec<_> = logs.iter().map(|log| self.replay_into(log, journal, &copies, gap)).collect();
         outcomes.into_iter().collect()
     }
@@ -247,8 +255,10 @@ impl Journal {
         let _lock = disk.lock_dir(log)?;
         segment::check_versions(disk, log)?;
         let Some(header) = check::first_header(disk, log)? else { return check_replayed(disk, log) };
-        let mut own: Vec<_> =
-            copies.iter().filter(|it| it.salt == header.salt && it.sequence >= header.sequence).collect();
+        // The log has removed its segments before the first header.
+        let is_own = |copy: &&Copied<'_>| copy.salt == header.salt && copy.sequence >= header.sequence;
+        let mut own: Vec<_> = copies.iter().filter(is_own).collect();
+        // Without the marker, the log might have reused the place of the copies of earlier epochs.
         if !has_marker && !own.is_empty() {
             let epoch = match read_log(disk, log, header.member) {
                 // It does not open anyway.
@@ -257,7 +267,7 @@ impl Journal {
             };
             let seed = header.seed();
             own.retain(|copy| {
-                record::decode_header(copy.bytes, seed).is_some_and(|it| it.place.epoch == epoch)
+                record::decode_header(copy.bytes, seed).is_some_and(|record| record.place.epoch == epoch)
             });
         }
         let mut segments: BTreeMap<u64, Vec<&Copied<'_>>> = BTreeMap::new();
@@ -270,6 +280,7 @@ impl Journal {
                 return Err(WalError::NotReplayed { dir: log.to_owned() });
             }
         }
+        // A lost copy might be one of this log. Only a later copy with no hole before it shows that nothing is missing.
         if let Some(gap) = gap {
             match copies.iter().skip(gap).rfind(|copy| copy.salt == header.salt) {
                 Some(last) if make_durable_up_to(disk, log, header.member, last)? => {}
@@ -299,7 +310,7 @@ impl Journal {
             wal,
             invitation: invitation.clone(),
             last: LogIndex(0),
-            released: LogIndex(0),
+            unneeded: LogIndex(0),
             bytes: 0,
         });
         Ok(invitation)
@@ -314,30 +325,40 @@ impl Journal {
     /// the log must sync them itself.
     pub fn copy(&mut self, log: &mut Wal) -> bool {
         // Records that were written without a sync are no longer in the buffer.
-        let is_intact = log.poison().is_none() && !log.files.dirty;
-        let (segment_bytes, can_copy) = (self.sizes.segment_bytes, self.is_small(log) && is_intact);
-        let (Some(open), Some(member), true) = (&mut self.open, &mut log.journal, can_copy) else {
-            return false;
-        };
-        if member.invitation.journal != open.invitation.journal {
+        let is_in_buffer = !log.files.dirty;
+        if !is_in_buffer || log.poison().is_some() || !self.is_small(log) {
             return false;
         }
+        let (Some(open), Some(member)) = (&mut self.open, &mut log.journal) else { return false };
+        if member.invitation.journal != open.invitation.journal || open.wal.poison().is_some() {
+            return false;
+        }
+        debug_assert!(member.salt == log.salt, "a copy names its log by the salt");
+        debug_assert!(member.since.is_none_or(|since| since <= open.bytes), "the journal only grows");
+
+        // A log that never syncs itself would keep the journal from removing segments.
+        let segment_bytes = self.sizes.segment_bytes;
         let is_behind = member.since.is_some_and(|since| open.bytes - since > segment_bytes / 2);
-        if is_behind || open.wal.poison().is_some() || open.wal.size_bytes() > 3 * segment_bytes {
+        let is_full = open.wal.size_bytes() > SEGMENTS_MAX * segment_bytes;
+        if is_behind || is_full {
             return false;
         }
-        let (sequence, index) = (log.group.sequence(), open.last.next());
+
+        let sequence = log.group.sequence();
         let (offset, bytes) = log.group.take_copy();
-        let payload = Copied { salt: member.salt, sequence, offset, bytes }.encode().into();
-        let entry = Entry { term: VERSION, index, kind: EntryKind::Normal, payload };
+        let copy = Copied { salt: member.salt, sequence, offset, bytes };
+        let index = open.last.next();
+        let entry = Entry { term: VERSION, index, kind: EntryKind::Normal, payload: copy.encode().into() };
         if open.wal.append(&Batch { entries: &[entry], ..Batch::default() }).is_err() {
             return false;
         }
+        // This is the first copy since the log has synced itself.
         if member.since.is_none() {
             member.since = Some(open.bytes);
             member.set_need(Some(index));
         }
-        (open.last, open.bytes) = (index, open.bytes + bytes.len() as u64);
+        open.last = index;
+        open.bytes += bytes.len() as u64;
         true
     }
 
@@ -346,13 +367,24 @@ impl Journal {
     /// # Errors
     /// Those of [`Wal::sync`]. The logs must then sync themselves, now and later.
     pub fn sync(&mut self) -> Result<()> {
-        let Some(Open { wal, invitation, last, released, .. }) = &mut self.open else { return Ok(()) };
-        let commit = invitation.first_needed().map_or(*last, |needed| LogIndex(needed.get() - 1));
-        // This is not worth a sync of its own.
-        if commit > *released && wal.appended() > wal.synced() {
-            let hard_state = Some(HardState { commit, ..HardState::default() });
+        let Some(Open { wal, invitation, last, unneeded: stated, .. }) = &mut self.open else {
+            return Ok(());
+        };
+        let unneeded = match invitation.first_needed() {
+            Some(first) => first.previous(),
+            None => *last,
+        };
+        debug_assert!(unneeded <= *last, "a log needs only entries that exist");
+        debug_assert!(
+            unneeded >= *stated,
+            "no log needs an entry again that the journal has stated as unneeded"
+        );
+        // The statement lets a replay ignore damage in these entries. It is not worth a sync of its own.
+        let has_new_copies = wal.appended() > wal.synced();
+        if unneeded > *stated && has_new_copies {
+            let hard_state = Some(HardState { commit: unneeded, ..HardState::default() });
             wal.append(&Batch { hard_state, ..Batch::default() })?;
-            *released = commit;
+            *stated = unneeded;
         }
         wal.sync().map(drop)
     }
@@ -366,10 +398,12 @@ impl Journal {
         let Some(index) = wal.end_of_oldest_segment() else {
             return wal.prepare_spare(spare_bytes).map(drop);
         };
-        if wal.size_bytes() > 3 * self.sizes.segment_bytes {
+        if wal.size_bytes() > SEGMENTS_MAX * self.sizes.segment_bytes {
             invitation.forget_removed(&*self.disk);
         }
-        if invitation.first_needed().is_none_or(|needed| needed > index) {
+        let is_needed = invitation.first_needed().is_some_and(|first| first <= index);
+        if !is_needed {
+            // A log removes only entries that a durable snapshot mark covers.
             let snapshot_mark = Some(SnapshotMark { index, term: VERSION });
             wal.append(&Batch { snapshot_mark, ..Batch::default() })?;
             wal.sync()?;
@@ -388,22 +422,22 @@ impl Journal {
     /// # Errors
     /// Disk errors.
     pub fn close(&mut self) -> Result<()> {
-        self.open.iter().for_each(|open| open.invitation.forget_removed(&*self.disk));
-        let is_unused = |it: &Invitation| Arc::strong_count(&it.members) == 1 && it.members.lock().is_empty();
-        match self.open.take_if(|open| is_unused(&open.invitation)) {
-            Some(_locked) => self.remove_files(),
-            None => Ok(()),
+        let Some(Open { invitation, .. }) = &self.open else { return Ok(()) };
+        invitation.forget_removed(&*self.disk);
+        let can_be_joined = Arc::strong_count(&invitation.members) > 1;
+        if can_be_joined || !invitation.members.lock().is_empty() {
+            return Ok(());
         }
+        // It holds the lock of the directory until the files are gone.
+        let _locked = self.open.take();
+        self.remove_files()
     }
 
     /// Newest first, so that what remains is an intact journal.
     fn remove_files(&self) -> Result<()> {
         let names = self.disk.list(&self.dir)?;
-        for name in names
-            .iter()
-            .rev()
-            .filter(|name| *name == segment::PREPARING || segment::sequence_of(name).is_some())
-        {
+        let is_segment = |name: &&String| *name == segment::PREPARING || segment::sequence_of(name).is_some();
+        for name in names.iter().rev().filter(is_segment) {
             self.disk.remove(&self.dir.join(name))?;
             self.disk.sync_dir(&self.dir)?;
         }
@@ -425,7 +459,8 @@ struct Copied<'a> {
 
 impl<'a> Copied<'a> {
     fn encode(&self) -> Vec<u8> {
-        [[self.salt, self.sequence, self.offset].map(u64::to_le_bytes).as_flattened(), self.bytes].concat()
+        let header = [self.salt, self.sequence, self.offset].map(u64::to_le_bytes);
+        [header.as_flattened(), self.bytes].concat()
     }
 
     fn decode(entry: &'a Entry, dir: &Path) -> Result<Self> {
@@ -468,6 +503,11 @@ fn make_durable_up_to(disk: &dyn Disk, log: &Path, member: MemberId, last: &Copi
     file.sync_data()?;
     let end = last.offset.saturating_add(last.bytes.len() as u64);
     Ok((header.sequence, (tail_from + tail.len()) as u64) >= (last.sequence, end))
+}
+
+/// The salt of the journal that a file names, if it is a marker.
+fn salt_of_marker(name: &str) -> Option<u64> {
+    u64::from_str_radix(name.strip_prefix(MARKER)?, 16).ok()
 }
 
 fn marker(log: &Path, journal: u64) -> PathBuf {

@@ -33,7 +33,9 @@ pub struct Wal {
     pub(super) salt: u64,
     /// The journal that can have records which the segments lack.
     pub(super) journal: Option<Membership>,
+    /// The seed of the checksums of the records.
     seed: u32,
+    /// Rises each time that the log is opened.
     epoch: u64,
     next_lsn: Lsn,
     synced: Lsn,
@@ -48,6 +50,7 @@ pub struct Wal {
     /// Set while space is short: the durable snapshot mark when that began.
     pub(super) short_since: Option<LogIndex>,
     checker: LogChecker,
+    /// The disk error that has stopped the log. After a failed sync, a later one could succeed without the lost data.
     poison: Option<DiskError>,
     _lock: Box<dyn DirLock>,
 }
@@ -71,20 +74,8 @@ impl Wal {
     /// vote and must be replaced. [`WalError::NoLog`] if there is no log. [`WalError::NewerVersion`],
     /// [`WalError::WrongMember`], [`WalError::SegmentBytes`], and disk errors.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: WalOptions) -> Result<(Self, Recovered)> {
-        Self::open_if(disk, dir, options, |_| Ok(()))
-    }
-
-    /// As [`Wal::open`], if `accept` accepts the content. No file is changed before that.
-    ///
-    /// # Errors
-    /// The error of `accept`, and as [`Wal::open`].
-    pub fn open_if<E: From<WalError>>(
-        disk: Arc<dyn Disk>,
-        dir: &Path,
-        options: WalOptions,
-        accept: impl FnOnce(&Recovered) -> Result<(), E>,
-    ) -> Result<(Self, Recovered), E> {
-        Self::open_with_backlog(disk, dir, options, accept).map(|(wal, recovered, _)| (wal, recovered))
+        let (wal, recovered, _) = Self::open_with_backlog(disk, dir, options, |_| Ok::<_, WalError>(()))?;
+        Ok((wal, recovered))
     }
 
     /// Starts a new epoch in a log that was read.
@@ -182,7 +173,9 @@ impl Wal {
         let result = self.files.sync();
         self.poison_on_error(result)?;
         self.synced = self.appended();
-        self.journal.iter_mut().for_each(Membership::release);
+        if let Some(membership) = &mut self.journal {
+            membership.release();
+        }
         self.synced_mark = self.extent.mark();
         self.checker.publish(Durable {
             first: self.first_sequence(),
@@ -215,6 +208,7 @@ impl Wal {
         }
         while let Some(oldest) = self.closed.front().copied() {
             let next = self.closed.get(1).unwrap_or(&self.current);
+            // The next segment must have its own durable copy of the hard state and the snapshot mark.
             if oldest.index_max > index || next.preamble > self.synced {
                 break;
             }
@@ -242,7 +236,10 @@ impl Wal {
         let result = self.files.distrust(self.first_sequence());
         self.poison_on_error(result)?;
         // A segment without size takes no more records, and never becomes a spare segment.
-        self.closed.iter_mut().chain([&mut self.current]).for_each(|segment| segment.size = 0);
+        for segment in &mut self.closed {
+            segment.size = 0;
+        }
+        self.current.size = 0;
         self.seal().map(drop)
     }
 
@@ -342,9 +339,10 @@ impl Wal {
         let next =
             Segment { sequence, size, file_bytes: size, index_max: LogIndex(0), preamble: self.next_lsn };
         self.closed.push_back(std::mem::replace(&mut self.current, next));
-        let (state, mark) = (self.hard_state, self.extent.mark());
+        // Each segment repeats the hard state and the snapshot mark, so that the earlier ones can be removed.
+        let state = self.hard_state;
         self.encode(&Body::hard_state(&state, &state.vote.get().to_le_bytes()));
-        self.encode(&Body::snapshot_mark(mark, true));
+        self.encode(&Body::snapshot_mark(self.extent.mark(), true));
         self.current.preamble = self.appended();
     }
 
@@ -355,9 +353,9 @@ impl Wal {
             self.begin_segment(small_segment_bytes(self.options.segment_bytes));
         }
         self.put(&Body::empty(Kind::Opened));
-        let (state, mark) = (self.hard_state, self.extent.mark());
+        let state = self.hard_state;
         self.put(&Body::hard_state(&state, &state.vote.get().to_le_bytes()));
-        self.put(&Body::snapshot_mark(mark, true));
+        self.put(&Body::snapshot_mark(self.extent.mark(), true));
         self.current.preamble = self.appended();
     }
 
@@ -374,14 +372,13 @@ impl Wal {
         }
         Ok(result?)
     }
-}
 
-/// Internal methods.
-impl Wal {
-    /// As [`Wal::open_if`]. Also returns a reader for the payloads that exceed [`WalOptions::payload_bytes_max`].
+    /// As [`Wal::open`], if `accept` accepts the content. No file is changed before that.
+    ///
+    /// Also returns a reader for the payloads that exceed [`WalOptions::payload_bytes_max`].
     ///
     /// # Errors
-    /// As [`Wal::open_if`].
+    /// The error of `accept`, and as [`Wal::open`].
     pub fn open_with_backlog<E: From<WalError>>(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -473,7 +470,8 @@ impl Wal {
     pub fn needs_spare(&self) -> bool {
         let is_small =
             self.current.size < self.options.segment_bytes && self.current.size <= self.files.segment_bytes();
-        !(self.files.has_spare() || (is_small && self.group.position() < self.current.size / 2))
+        let can_wait = is_small && self.group.position() < self.current.size / 2;
+        !self.files.has_spare() && !can_wait
     }
 
     /// Does the slow part of [`Wal::prepare_spare`] on another thread. That must end before the log is dropped.
@@ -501,8 +499,8 @@ fn files(
     current: Spare,
     spares: VecDeque<Spare>,
 ) -> SegmentFiles {
-    let (bytes, spares_max) = (options.segment_bytes, options.spare_segments);
-    SegmentFiles::new(Arc::clone(disk), dir.to_owned(), bytes, spares_max, current, spares)
+    let WalOptions { segment_bytes, spare_segments, .. } = *options;
+    SegmentFiles::new(Arc::clone(disk), dir.to_owned(), segment_bytes, spare_segments, current, spares)
 }
 
 /// Opens the spare segments that follow the last segment without a gap and have the right size. Removes the others.

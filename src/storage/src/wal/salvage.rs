@@ -82,7 +82,9 @@ impl Search {
     }
 
     fn finish(self) -> Remains {
-        let (mut entries, mut lost, mut released) = (Vec::<Entry>::new(), LogIndex(0), LogIndex(0));
+        let mut entries = Vec::<Entry>::new();
+        let mut lost = LogIndex(0);
+        let mut unneeded = LogIndex(0);
         for record in self.intact.into_values() {
             match record {
                 Decoded::Entry(entry) => {
@@ -92,11 +94,11 @@ impl Search {
                     }
                     entries.push(entry);
                 }
-                Decoded::HardState(state) => released = released.max(state.commit),
-                Decoded::SnapshotMark { mark, .. } => released = released.max(mark.index),
+                Decoded::HardState(state) => unneeded = unneeded.max(state.commit),
+                Decoded::SnapshotMark { mark, .. } => unneeded = unneeded.max(mark.index),
                 Decoded::Control => {}
             }
         }
-        Remains { entries, last_lost: (lost > released).then_some(lost) }
+        Remains { entries, last_lost: (lost > unneeded).then_some(lost) }
     }
 }

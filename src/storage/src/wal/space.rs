@@ -25,7 +25,6 @@ pub fn small_segment_bytes(segment_bytes: u64) -> u64 {
     synod_types::space::small_segment_bytes(segment_bytes).next_multiple_of(BLOCK_BYTES as u64)
 }
 
-/// Internal methods.
 impl Wal {
     /// The space, without I/O. It is exact after a write.
     pub fn space(&self) -> LogSpace {

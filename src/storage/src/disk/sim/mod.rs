@@ -21,7 +21,6 @@ pub use faults::{FaultRule, Trigger};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-// With `parking_lot`, the released `SimDisk` would not be `RefUnwindSafe`.
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use content::Content;
@@ -236,10 +235,7 @@ impl SimDisk {
         *state.open.entry(id).or_default() += 1;
         Box::new(SimFile::new(&self.state, state.process, id, path))
     }
-}
 
-/// Internal methods.
-impl SimDisk {
     /// The part of the capacity that files take.
     pub fn used_bytes(&self) -> u64 {
         lock(&self.state).used_bytes() as u64

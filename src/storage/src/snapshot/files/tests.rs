@@ -7,7 +7,7 @@ use synod_types::{LogIndex, Term};
 use super::*;
 use crate::disk::{Disk as _, DiskErrorKind, Operation, SimDisk};
 use crate::newest_despite_files;
-use crate::snapshot::{Progress, SnapshotFile, SnapshotMeta};
+use crate::snapshot::{Progress, SnapshotError, SnapshotFile, SnapshotMeta};
 use crate::state::{FileThresholds, KeyRange, MemoryStore, StateRead as _, StateStore as _, Table};
 
 const TABLES: [Table; 4] = [Table::Data, Table::Chunks, Table::Archive, Table::Payloads];
@@ -59,7 +59,7 @@ impl Replica {
 
     fn save(&self, index: u64, state: &MemoryStore) -> Result<SnapshotFile> {
         let meta = SnapshotMeta { id: id(index), header: Default::default() };
-        let mut writer = self.snapshots.writer_with_files(&meta, state.snapshot())?;
+        let mut writer = self.snapshots.writer(&meta, state.snapshot())?;
         while writer.step(100)? == Progress::More {}
         writer.finish()
     }
@@ -74,18 +74,6 @@ impl Replica {
     fn files(&self) -> Vec<PathBuf> {
         let names = self.disk.list(Path::new("/chunks")).unwrap_or_default();
         names.iter().map(|name| Path::new("/chunks").join(name)).collect()
-    }
-
-    /// Returns the number of files that were sent.
-    fn receive(&self, from: &Self, index: u64) -> Result<usize> {
-        let reader = from.snapshots.reader(id(index))?;
-        let missing = self.snapshots.missing_files(reader.file_ids())?;
-        for file in &missing {
-            self.snapshots.add_file(*file, &reader.read_file(*file)?)?;
-        }
-        let mut receiver = self.snapshots.receiver(id(index), reader.file().bytes)?;
-        receiver.append(0, &reader.read_chunk(0, u32::MAX)?)?;
-        receiver.finish().map(|_| missing.len())
     }
 }
 
@@ -213,34 +201,12 @@ fn damaged_or_missing_file_disqualifies_only_the_snapshots_that_refer_to_it() {
 }
 
 #[test]
-fn transfer_sends_only_missing_and_damaged_files_and_is_durable() {
-    let (leader, follower) = (Replica::open(&SimDisk::new(1)), Replica::open(&SimDisk::new(2)));
-    let mut state = leader.state(0..50);
-    leader.save(1, &state).unwrap();
-    let first = leader.files().len();
-    follower.disk.fail_nth(Operation::Rename, 11, DiskErrorKind::Io);
-    follower.receive(&leader, 1).unwrap_err();
-    assert_eq!(follower.receive(&leader, 1), Ok(first - 10), "it continues the transfer that failed");
-    put(&mut state, 50..90);
-    leader.save(2, &state).unwrap();
-    follower.disk.flip_bit(&follower.files()[0], 20, 0).unwrap();
-    assert_eq!(follower.receive(&leader, 2), Ok(leader.files().len() - first + 1));
-    follower.disk.crash();
-    assert_eq!(pairs(&Replica::open(&follower.disk).load(2)), expected(0..90));
-}
-
-#[test]
-fn receiver_rejects_wrong_files_and_a_snapshot_without_its_files() {
+fn receiver_rejects_a_snapshot_that_refers_to_the_files_of_its_sender() {
     let (leader, follower) = (Replica::open(&SimDisk::new(1)), Replica::open(&SimDisk::new(2)));
     leader.save(1, &leader.state(0..50)).unwrap();
     let reader = leader.snapshots.reader(id(1)).unwrap();
-    let file = reader.file_ids()[0];
-    let invalid = Err(SnapshotError::InvalidFile { file });
-    assert_eq!(follower.snapshots.add_file(file, &reader.read_file(file).unwrap()), invalid, "not offered");
-    follower.snapshots.missing_files(reader.file_ids()).unwrap();
-    assert_eq!(follower.snapshots.add_file(file, b"other"), invalid);
     let mut receiver = follower.snapshots.receiver(id(1), reader.file().bytes).unwrap();
     receiver.append(0, &reader.read_chunk(0, u32::MAX).unwrap()).unwrap();
-    assert_eq!(receiver.finish().map(drop), invalid);
+    assert_eq!(receiver.finish().map(drop), Err(SnapshotError::InvalidFile { file: reader.file_ids()[0] }));
     assert_eq!((follower.snapshots.list().unwrap(), follower.files()), (vec![], vec![]));
 }

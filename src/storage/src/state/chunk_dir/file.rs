@@ -102,7 +102,7 @@ impl ChunkFile {
 
     /// Whether the file exists and is not known to be damaged. Otherwise, records the damage.
     pub(crate) fn is_intact(&self) -> disk::Result<bool> {
-        let is_intact = self.dir.is_intact(self.id, false)?;
+        let is_intact = self.dir.is_intact(self.id)?;
         if !is_intact {
             self.damaged();
         }

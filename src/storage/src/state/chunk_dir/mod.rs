@@ -183,7 +183,7 @@ impl ChunkDir {
 
     /// The fault for a file that could not be written, if its content cannot stay in memory.
     pub(super) fn give_up(&self, error: DiskError) -> Fault {
-        let fault = Fault(format!("cannot store a chunk: {error}"));
+        let fault = Fault::new(format!("cannot store a chunk: {error}"));
         self.files().write_error = Some(error);
         fault
     }
@@ -195,28 +195,6 @@ impl ChunkDir {
     /// A file that a complete snapshot refers to.
     pub(crate) fn listed(self: &Arc<Self>, id: ChunkId) -> ChunkFile {
         self.handle(id, |file| (file.is_temporary, file.is_synced) = (false, true))
-    }
-
-    /// A file, if it is here and not known to be damaged. Reads it, unless it is in use.
-    pub(crate) fn find(self: &Arc<Self>, id: ChunkId) -> disk::Result<Option<ChunkFile>> {
-        let (mut is_in_use, mut has_failed_sync) = (false, false);
-        let file =
-            self.handle(id, |file| (is_in_use, has_failed_sync) = (file.handles > 1, file.has_failed_sync));
-        Ok((!has_failed_sync && self.is_intact(id, !is_in_use)?).then_some(file))
-    }
-
-    /// Stores a file of another replica, which replaces a damaged one. Its content is durable on return.
-    pub(crate) fn receive(self: &Arc<Self>, id: ChunkId, content: &[u8]) -> disk::Result<ChunkFile> {
-        let (file, path) = (self.handle(id, |file| file.is_temporary = false), self.path_of(id));
-        let temporary = path.with_extension("tmp");
-        remove_if_exists(&*self.disk, &temporary)?;
-        let created = self.create(&temporary)?;
-        created.write_at(0, content)?;
-        created.sync_data()?;
-        self.disk.rename(&temporary, &path)?;
-        self.files().suspects.remove(&id);
-        self.update(id, |file| (file.is_synced, file.has_failed_sync) = (true, false));
-        Ok(file)
     }
 
     /// Makes the names of the files durable.
@@ -249,9 +227,9 @@ impl ChunkDir {
         Ok(())
     }
 
-    /// Whether a file exists and has its size. Checks its content if `reads`, or if it was found damaged.
-    fn is_intact(&self, id: ChunkId, reads: bool) -> disk::Result<bool> {
-        let is_intact = if reads || self.files().suspects.contains_key(&id) {
+    /// Whether a file exists and has its size. Checks its content if it was found damaged.
+    fn is_intact(&self, id: ChunkId) -> disk::Result<bool> {
+        let is_intact = if self.files().suspects.contains_key(&id) {
             self.read(id).map(|content| content.is_some())
         } else {
             self.disk.open(&self.path_of(id)).and_then(|file| Ok(file.size()? == id.bytes))
@@ -317,10 +295,7 @@ impl ChunkDir {
         self.files().suspects.entry(id).or_insert_with(|| fault.clone());
         fault
     }
-}
 
-/// Internal methods.
-impl ChunkDir {
     /// All files of the state with [damage](ChunkDir::damage).
     pub fn damaged_files(&self) -> BTreeSet<ChunkId> {
         let files = self.files();

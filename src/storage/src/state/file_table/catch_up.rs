@@ -9,7 +9,6 @@ use super::stored::FileTables;
 use crate::disk;
 use crate::state::{Fault, KeyRange, Piece};
 
-/// Internal methods.
 impl FileTables {
     /// Removes the pairs that `target` does not have.
     ///

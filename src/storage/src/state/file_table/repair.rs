@@ -16,7 +16,6 @@ pub struct FileUsage {
     pub archived_bytes: u64,
 }
 
-/// Internal methods.
 impl FileTables {
     /// Whether a read can access the disk.
     pub fn has_files(&self) -> bool {

@@ -1,7 +1,7 @@
 //! A sequence of records, each with a key and a value, to which only the end is added.
 //!
 //! A record is the length of the key and that of the value (u32, little-endian), the key and the value. Its position is the
-//! number of bytes that were appended before it. A segment is removed when its last record is released.
+//! number of bytes that were appended before it. A segment is removed when its last record is freed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -75,7 +75,7 @@ fn value_in(segment: &[u8], id: &PieceId, offset: u64) -> Result<Blob, Fault> {
 }
 
 pub(super) fn damaged_in_memory() -> Fault {
-    Fault("a value in memory is damaged".into())
+    Fault::new("a value in memory is damaged")
 }
 
 pub(super) enum Content {
@@ -88,7 +88,7 @@ pub(super) struct Segment {
     /// Shared with snapshots, which read only their own number of `bytes`.
     content: Arc<RwLock<Content>>,
     pub(super) bytes: u64,
-    /// The size of the records that were not released.
+    /// The size of the records that were not freed.
     live_bytes: u64,
 }
 
@@ -185,7 +185,7 @@ impl Segments {
     /// Returns the position of the record, and the length of the value.
     pub(super) fn append(&mut self, key: &[u8], value: &[u8]) -> Result<(u64, u32), Fault> {
         let (Ok(key_bytes), Ok(value_bytes)) = (u32::try_from(key.len()), u32::try_from(value.len())) else {
-            return Err(Fault("a key or a value is too large: use less than 4 GiB".into()));
+            return Err(Fault::new("a key or a value is too large: use less than 4 GiB"));
         };
         let parts = [&key_bytes.to_le_bytes(), &value_bytes.to_le_bytes(), key, value];
         // The positions of a later segment stay unused after its removal, because an undo can revive it.

@@ -97,10 +97,7 @@ impl FileTables {
         (bytes > dir.copied_bytes() || files.iter().any(is_kept))
             .then(|| (files, Box::new(tables.into_iter().flatten()) as Records))
     }
-}
 
-/// Internal methods.
-impl FileTables {
     /// Sets a value of a table with files, or removes the key. Does not read the previous value.
     ///
     /// # Errors

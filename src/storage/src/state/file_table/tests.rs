@@ -169,7 +169,7 @@ fn damage_to_any_byte_of_a_file_is_a_fault() {
         let mut byte = [0];
         file.read_at(offset, &mut byte).unwrap();
         file.write_at(offset, &[byte[0] ^ 1]).unwrap();
-        assert!(pairs(&archive).unwrap_err().0.ends_with(".chunk\" is damaged"), "byte {offset}");
+        assert!(pairs(&archive).unwrap_err().message().ends_with(".chunk\" is damaged"), "byte {offset}");
         assert_eq!(archive.get(&key).is_err(), offset >= 16, "byte {offset}");
         file.write_at(offset, &byte).unwrap();
     }

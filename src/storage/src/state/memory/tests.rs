@@ -201,7 +201,7 @@ fn damaged_and_missing_chunk_files_are_faults() {
         dir.path().join("chunks").join(RealDisk.list(&dir.path().join("chunks")).unwrap().pop().unwrap());
     RealDisk.open(&path).unwrap().write_at(77, b"x").unwrap();
     let fault = store.get(Table::Chunks, b"k").unwrap_err();
-    assert!(fault.0.ends_with("is damaged at offset 0"), "{fault}");
+    assert!(fault.message().ends_with("is damaged at offset 0"), "{fault}");
     assert!(store.scan(Table::Chunks, KeyRange::all()).next().unwrap().is_err());
     RealDisk.remove(&path).unwrap();
     assert!(store.get(Table::Chunks, b"k").is_err());
