@@ -6,8 +6,9 @@
 //!
 //! Invariants:
 //! - Execution is deterministic: the result depends only on the store, the command and the [`Environment`].
-//! - A rejected command changes nothing. At the first feature level, commands must validate first and write afterward. At later
-//!   ones, their writes are undone.
+//! - A rejected command changes nothing. Its writes are undone, except in the replay of the first feature level: so the commands
+//!   of that level validate first, and write afterward.
+//! - A branch on `replays_before` is a data format. Only old logs and backups take it, and it never changes.
 //! - The [`Meter`] bounds the work of every command, timer and query. The limit of the state bounds what a command adds.
 //! - Every change that a watcher can see is emitted in the order in which it was made.
 //! - The version of an item is the index of the command that wrote it.
@@ -39,7 +40,6 @@ pub use engine::quota::{
     volume_use,
 };
 pub use engine::recovery::epoch::{GAP, Loss, NUMBERS_PER_MS, epoch, set_epoch, skip_lost};
-pub use engine::recovery::{raise_floor, skip_numbers};
 pub use engine::references::{References, piece_from_wire, piece_to_wire};
 pub use engine::registry::might_exist;
 pub use engine::registry::sizes::stored_sizes;

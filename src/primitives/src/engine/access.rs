@@ -1,4 +1,4 @@
-//! What access control, the audit log and the lookup of legacy IDs must know about commands and primitives.
+//! What access control and the audit log must know about commands and primitives.
 
 use std::borrow::Cow;
 
@@ -75,7 +75,7 @@ pub fn descriptions(store: &dyn StateRead) -> impl Iterator<Item = Result<Descri
 pub(crate) fn fault(failure: Failure) -> Fault {
     match failure {
         Failure::Fault(fault) => fault,
-        Failure::Rejected(error) => Fault(error.to_string()),
+        Failure::Rejected(error) => Fault::new(error.to_string()),
     }
 }
 

@@ -9,8 +9,8 @@ use synod_proto::primitive::v1::options::OfType as Options;
 use synod_storage::Piece;
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
 use synod_types::{
-    Error, ErrorCode, Feature, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId,
-    Reason, Sequence, SessionId, SlotTable, Version,
+    Error, ErrorCode, Feature, FeatureLevel, Index, Limits, LogTime, PartitionId, PastFeature, Position,
+    PrimitiveId, Reason, Sequence, SessionId, SlotTable, Version,
 };
 
 use crate::Change;
@@ -25,8 +25,6 @@ use crate::records::purge::Purge;
 use crate::records::{contents, deadlines};
 
 const FORMAT: u8 = 1;
-
-const UNREADABLE: &str = "cannot read a stored";
 
 /// The work of adding an event to the history, in addition to its bytes.
 const EVENT_WORK: u64 = 300;
@@ -70,12 +68,12 @@ impl Failure {
 
     /// Stored data cannot be decoded: a newer version of Synod wrote it, or it is damaged.
     pub(crate) fn unreadable(name: &str) -> Self {
-        Self::Fault(Fault(format!("{UNREADABLE} {name}: unknown format or damaged")))
+        Self::Fault(Fault::unreadable(name))
     }
 
     /// Whether this is [`Self::unreadable`], which is the same on all replicas.
     pub(crate) fn is_unreadable(&self) -> bool {
-        matches!(self, Self::Fault(Fault(message)) if message.starts_with(UNREADABLE))
+        matches!(self, Self::Fault(fault) if fault.is_unreadable())
     }
 }
 
@@ -129,10 +127,14 @@ impl Environment<'_> {
         self.level.has(feature)
     }
 
-    /// Whether commands and timers must have the results that they have in release `2179b389`.
-    #[deprecated(note = "compare `level` with `FeatureLevel::FIRST`")]
-    pub const fn is_first_level(&self) -> bool {
-        self.level.get() <= FeatureLevel::FIRST.get()
+    /// Whether this is an entry of an old log or backup, which must behave as it did before a feature.
+    pub(crate) const fn replays_before(&self, feature: PastFeature) -> bool {
+        self.level.replays_before(feature)
+    }
+
+    /// Whether the work of commands and timers has a limit.
+    pub(crate) const fn limits_work(&self) -> bool {
+        !self.replays_before(PastFeature::WorkBudget)
     }
 
     /// The wall time at [`Environment::now`], in milliseconds since 1970. Only for timestamps that users see: it can go back.

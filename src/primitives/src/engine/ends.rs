@@ -233,7 +233,7 @@ fn lease_that_is_nearly_over_gets_a_grace_but_restarts_at_level_3_and_after_a_re
             machine.advance_ms(lease.length_ms - 2);
             if is_recovered {
                 let environment = machine.environment();
-                crate::skip_numbers(&mut machine.store, environment, 1).unwrap();
+                crate::engine::recovery::skip_numbers(&mut machine.store, environment, 1).unwrap();
             }
             machine.change_leader_after_ms(1);
             // An upgrade must not take back what the holder was told.

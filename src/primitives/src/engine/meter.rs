@@ -18,7 +18,6 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-// With `parking_lot`, the released `Meter` would not be `RefUnwindSafe`.
 use std::sync::{Mutex, PoisonError};
 
 use synod_types::{Error, ErrorCode};
@@ -168,10 +167,7 @@ impl Meter {
     pub(crate) fn is_over_budget(&self) -> bool {
         self.has_budget.load(Relaxed) && self.is_above(Self::BUDGET + self.earned.load(Relaxed))
     }
-}
 
-/// Internal methods.
-impl Meter {
     /// A meter whose operations can [leave work](Meter::take_deferred) to the caller.
     pub fn deferring() -> Self {
         Self { deferred: Some(Mutex::default()), ..Self::default() }

@@ -34,9 +34,6 @@ const COPIES: u64 = 4;
 /// How many bytes in memory can be compared for one unit of work.
 const BYTES_COMPARED: u64 = 16;
 
-/// Ends an operation that is over its budget. It takes the path of a fault, which no command can handle.
-const ABORTED: &str = "over budget";
-
 /// The work of copying bytes into the state, an event or a response.
 pub(crate) const fn copying(bytes: usize) -> u64 {
     bytes as u64
@@ -55,14 +52,15 @@ pub(crate) const fn finding(key_bytes: usize) -> u64 {
 /// Turns the outcome of an operation that is over its budget into its rejection.
 pub(crate) fn check_budget<T>(meter: &Meter, outcome: Outcome<T>) -> Outcome<T> {
     match outcome {
-        Err(Failure::Fault(fault)) if fault != aborted() => Err(fault.into()),
+        Err(Failure::Fault(fault)) if !fault.is_aborted() => Err(fault.into()),
         _ if meter.is_over_budget() => Err(meter::over_budget().into()),
         outcome => outcome,
     }
 }
 
+/// Ends an operation that is over its budget. It takes the path of a fault, which no command can handle.
 fn aborted() -> Fault {
-    Fault(ABORTED.to_owned())
+    Fault::aborted("over budget")
 }
 
 /// A store and the meter of its accesses.
@@ -312,7 +310,7 @@ mod tests {
         let meter = Meter::default();
         meter.begin(true, true);
         meter.charge(Meter::BUDGET + 1);
-        let damaged = Failure::Fault(Fault("damaged".to_owned()));
+        let damaged = Failure::Fault(Fault::new("damaged"));
         assert_eq!(check_budget::<()>(&meter, Err(damaged.clone())), Err(damaged));
         assert_eq!(check_budget::<()>(&meter, Err(aborted().into())), Err(meter::over_budget().into()));
     }

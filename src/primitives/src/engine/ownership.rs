@@ -127,8 +127,7 @@ pub(crate) fn take_next(
     let Some((key, _)) = store.scan(Table::Ownership, keys::ownership_of(session)).next().transpose()? else {
         return Ok(None);
     };
-    let (primitive, _) = keys::parse_ownership(&key)
-        .ok_or_else(|| Fault("cannot read a stored ownership record: damaged".to_owned()))?;
+    let (primitive, _) = keys::parse_ownership(&key).ok_or_else(|| Fault::unreadable("ownership record"))?;
     let owned = of(store, session, primitive, most)?;
     for subkey in &owned {
         remove(store, session, primitive, subkey)?;

@@ -22,7 +22,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::transfer_request::Step;
 use synod_proto::primitive::v1::{Command, undo};
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
-use synod_types::{Error, ErrorCode, Feature, Limits, PrimitiveKind, REDUCE_STATE, Reason, SessionId};
+use synod_types::{Error, ErrorCode, Limits, PastFeature, PrimitiveKind, REDUCE_STATE, Reason, SessionId};
 
 use crate::engine::context::{Environment, Outcome, View};
 use crate::engine::state_machine::state_machine;
@@ -48,12 +48,14 @@ pub(crate) const fn with_coordination(limit: u64) -> u64 {
 
 /// Whether a command can use the room of locks, semaphores and elections.
 pub(crate) fn is_coordination(environment: &Environment<'_>, operation: &Operation) -> bool {
+    if environment.replays_before(PastFeature::CoordinationReserve) {
+        return false;
+    }
     let kind = match operation {
         Operation::Create(create) => PrimitiveKind::from_number(create.kind),
         _ => operation.kind(),
     };
-    environment.has(Feature::CoordinationReserve)
-        && matches!(kind, Some(PrimitiveKind::Lock | PrimitiveKind::Semaphore | PrimitiveKind::Election))
+    matches!(kind, Some(PrimitiveKind::Lock | PrimitiveKind::Semaphore | PrimitiveKind::Election))
 }
 
 /// The maximum size of the messages on disk, unless they have a limit of their own. At the first feature level, they are part of the state, so it is never less than that.
@@ -81,7 +83,7 @@ pub fn set_message_limit(store: &mut dyn StateStore, bytes: u64) -> Result<(), F
 
 /// Whether a timer can add records. Otherwise, it must try again later.
 pub(crate) fn has_reserve(view: &View<'_>) -> bool {
-    !view.environment.has(Feature::QuotaByEffect)
+    view.environment.replays_before(PastFeature::QuotaByEffect)
         || view.store.bytes() < state_bytes_with_reserve(view.limits())
 }
 
@@ -110,15 +112,21 @@ impl Quota {
     ) -> Outcome<Self> {
         let limits = environment.limits;
         let ceiling = match &command.operation {
-            Some(operation) if !environment.has(Feature::QuotaByEffect) => {
+            Some(operation) if environment.replays_before(PastFeature::QuotaByEffect) => {
                 if adds_data(operation) || matches!(operation, Operation::MapPrepare(_)) {
                     check_space(store, environment, || command.encoded_len())?;
                 }
                 u64::MAX
             }
-            Some(operation) if environment.has(Feature::ExactReturns) && ends_transfer(operation) => u64::MAX,
+            Some(operation)
+                if !environment.replays_before(PastFeature::ExactReturns) && ends_transfer(operation) =>
+            {
+                u64::MAX
+            }
             // It adds a few bytes to each message, and no text if the partition is full.
-            Some(Operation::QueueReject(_)) if environment.has(Feature::MessageRecords) => u64::MAX,
+            Some(Operation::QueueReject(_)) if !environment.replays_before(PastFeature::MessageRecords) => {
+                u64::MAX
+            }
             Some(operation) if adds_data(operation) => match is_coordination(environment, operation) {
                 true => with_coordination(limits.state_bytes),
                 false => limits.state_bytes,
@@ -127,8 +135,8 @@ impl Quota {
             _ => state_bytes_with_reserve(limits),
         };
         let is_guarded = environment.meter.is_volume_full()
-            && environment.has(Feature::VolumeGuard)
-            && command.operation.as_ref().is_some_and(|it| volume_use(it) == VolumeUse::Data);
+            && !environment.replays_before(PastFeature::VolumeGuard)
+            && command.operation.as_ref().is_some_and(|operation| volume_use(operation) == VolumeUse::Data);
         let objects_before = is_guarded.then(|| store.disk_bytes());
         Ok(Self { before: store.bytes(), messages_before: store.payload_bytes(), objects_before, ceiling })
     }
@@ -167,7 +175,7 @@ impl Quota {
         let exceeds_reserve = stored > SMALL_RESULT_BYTES
             && self.before >= state_bytes_with_reserve(limits)
             && after + stored > self.before + SMALL_RESULT_BYTES;
-        if !environment.has(Feature::QuotaByEffect) || !(exceeds_ceiling || exceeds_reserve) {
+        if environment.replays_before(PastFeature::QuotaByEffect) || !(exceeds_ceiling || exceeds_reserve) {
             return Ok(());
         }
         let added = if exceeds_ceiling { after } else { after + stored } - self.before;
@@ -185,17 +193,18 @@ impl Quota {
 
 /// Rejects a command that has grown the messages beyond their limit.
 fn check_messages(store: &dyn StateRead, environment: &Environment<'_>, before: u64) -> Outcome<()> {
-    let own = if environment.has(Feature::MessageLimit) { message_limit(store)? } else { None };
+    let own =
+        if environment.replays_before(PastFeature::MessageLimit) { None } else { message_limit(store)? };
     let max = own.unwrap_or_else(|| message_bytes_max(environment.limits));
     if store.payload_bytes() <= max {
         return Ok(());
     }
-    let setting = if environment.has(Feature::NamedMessageLimit) {
-        "spec.limits.messageBytes, whose default follows spec.storage.size or spec.limits.objectBytes"
-    } else if own.is_some() {
-        "spec.storage.size or spec.limits.objectBytes"
-    } else {
-        "spec.limits.objectBytes"
+    let setting = match (environment.replays_before(PastFeature::NamedMessageLimit), own) {
+        (false, _) => {
+            "spec.limits.messageBytes, whose default follows spec.storage.size or spec.limits.objectBytes"
+        }
+        (true, Some(_)) => "spec.storage.size or spec.limits.objectBytes",
+        (true, None) => "spec.limits.objectBytes",
     };
     let message = format!(
         "its streams and queues have {before} bytes, and {} more exceed the limit of {max}: \
@@ -223,10 +232,19 @@ pub(crate) fn check_space(
     environment: &Environment<'_>,
     added_bytes: impl FnOnce() -> usize,
 ) -> Result<(), Error> {
-    if environment.has(Feature::QuotaByEffect) {
-        environment.meter.note_added_data();
-        return Ok(());
+    if environment.replays_before(PastFeature::QuotaByEffect) {
+        return check_request_size(store, environment, added_bytes);
     }
+    environment.meter.note_added_data();
+    Ok(())
+}
+
+/// The check of the first feature level: rejects a request that does not fit into the state.
+fn check_request_size(
+    store: &dyn StateRead,
+    environment: &Environment<'_>,
+    added_bytes: impl FnOnce() -> usize,
+) -> Result<(), Error> {
     let limits = environment.limits;
     let (bytes, max) = (store.bytes(), limits.state_bytes);
     if bytes.saturating_add(limits.request_bytes) <= max {

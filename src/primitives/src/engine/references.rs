@@ -177,7 +177,7 @@ impl References {
 }
 
 fn unreadable() -> Fault {
-    Fault("cannot add the payloads to a delivery: unknown format or damaged".to_owned())
+    Fault::new("cannot add the payloads to a delivery: unknown format or damaged")
 }
 
 /// The ID of a piece as a message.

@@ -177,7 +177,7 @@ impl ScanChunks {
 fn fault(failure: Failure) -> Fault {
     match failure {
         Failure::Fault(fault) => fault,
-        Failure::Rejected(error) => Fault(format!("a scan in progress was rejected: {error}")),
+        Failure::Rejected(error) => Fault::new(format!("a scan in progress was rejected: {error}")),
     }
 }
 

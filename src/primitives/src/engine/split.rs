@@ -99,7 +99,9 @@ fn retain(
         match kind {
             PrimitiveKind::Map | PrimitiveKind::Set => retain_items(context, is_own)?,
             PrimitiveKind::Hash | PrimitiveKind::MultiMap => collection::retain(context, is_own)?,
-            _ if kind.is_keyed() => return Err(Fault(format!("cannot divide the keys of a {kind}")).into()),
+            _ if kind.is_keyed() => {
+                return Err(Fault::new(format!("cannot divide the keys of a {kind}")).into());
+            }
             _ if is_own(name.as_bytes()) => continue,
             _ => {
                 delete(store, environment, id, changes)?;

@@ -1,7 +1,7 @@
 //! Timers: deadlines in log time, stored in the table `Timers` in the order in which they fire.
 
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
-use synod_types::{Feature, FeatureLevel, Index, LogTime, PrimitiveId};
+use synod_types::{FeatureLevel, Index, LogTime, PastFeature, PrimitiveId};
 
 use crate::records::keys::{
     Timer, {self},
@@ -31,13 +31,13 @@ impl StoredTimer {
         LogTime(self.deadline_ms.saturating_sub(self.postponed_ms).saturating_sub(length_ms))
     }
 
-    /// A later timer for the same lease. Before feature level 4, the lease gets a new start.
+    /// A later timer for the same lease. The lease keeps its start.
     pub(crate) fn postponed(self, later: Timer, level: FeatureLevel) -> Self {
-        let postponed_ms = self.postponed_ms + later.deadline.get().saturating_sub(self.deadline_ms);
-        Self {
-            postponed_ms: if level.has(Feature::LeaseGrace) { postponed_ms } else { 0 },
-            ..Self::from(later)
+        if level.replays_before(PastFeature::LeaseGrace) {
+            return Self::from(later);
         }
+        let postponed_ms = self.postponed_ms + later.deadline.get().saturating_sub(self.deadline_ms);
+        Self { postponed_ms, ..Self::from(later) }
     }
 }
 
@@ -118,6 +118,6 @@ fn first(store: &dyn StateRead) -> Result<Option<(Blob, Due)>, Fault> {
             let subkey = subkey.to_vec();
             Ok(Some((key, Due { timer, primitive, subkey })))
         }
-        _ => Err(Fault("cannot read a stored timer: unknown format or damaged".to_owned())),
+        _ => Err(Fault::unreadable("timer")),
     }
 }

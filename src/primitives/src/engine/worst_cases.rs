@@ -174,7 +174,7 @@ fn full_partition_accepts_every_command_that_adds_nothing() {
 }
 
 /// Replicas of different versions execute the same log, and work decides results. If this fails, restore the accesses of the
-/// type, or add a feature level. The numbers of a released level never change: those of level 5 are from release `f33d055c`.
+/// type, or add a feature level. The numbers of a level never change after its release: those of level 5 are from release `f33d055c`.
 #[test]
 fn work_of_each_level_is_fixed() {
     let levels = (2..=FeatureLevel::LATEST.get()).map(FeatureLevel);

@@ -2,7 +2,7 @@
 
 use synod_proto::primitive::v1::DeliveryFailure;
 pub(crate) use synod_proto::primitive::v1::delivery_failure::Cause;
-use synod_types::Feature;
+use synod_types::PastFeature;
 
 use crate::engine::bounds;
 use crate::engine::context::{Environment, Outcome};
@@ -13,10 +13,12 @@ pub(crate) const TIMED_OUT: &str = "not acknowledged in time";
 const ERROR_BYTES_MAX: usize = 1_024;
 const WORKER_BYTES_MAX: u64 = 128;
 
-/// A failure at this moment, if the feature level stores it.
+/// A failure at this moment.
 pub(crate) fn now(environment: &Environment<'_>, cause: Cause) -> Option<DeliveryFailure> {
-    let failure = DeliveryFailure { time_ms: environment.wall_ms(), cause: cause.into() };
-    environment.has(Feature::FailureCauses).then_some(failure)
+    if environment.replays_before(PastFeature::FailureCauses) {
+        return None;
+    }
+    Some(DeliveryFailure { time_ms: environment.wall_ms(), cause: cause.into() })
 }
 
 /// The part of an error that is stored.

@@ -3,7 +3,7 @@
 
 use synod_proto::primitive::v1::FenceGuard;
 use synod_storage::state::Blob;
-use synod_types::Feature;
+use synod_types::PastFeature;
 
 use crate::engine::context::{Context, Outcome, View};
 use crate::records::keys::Record;
@@ -59,7 +59,7 @@ impl Window {
     }
 
     pub(super) fn read(view: &View<'_>) -> Outcome<Option<Self>> {
-        if !view.environment.has(Feature::UnlimitedGuards) {
+        if view.environment.replays_before(PastFeature::UnlimitedGuards) {
             return Ok(None);
         }
         view.read(Record::Fence, b"", "window of fencing tokens")

@@ -19,7 +19,7 @@
 use prost::Message as _;
 use synod_proto::primitive::v1::{ConfirmFence, FenceGuard};
 use synod_storage::state::{Blob, StateRead, StateStore, Table};
-use synod_types::{ErrorCode, Feature, PrimitiveId, PrimitiveKind, Reason};
+use synod_types::{ErrorCode, PastFeature, PrimitiveId, PrimitiveKind, Reason};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::{quota, registry};
@@ -86,12 +86,12 @@ pub(crate) fn check(
         }
         let locks =
             || store.scan(Table::Data, keys::data_range(primitive, Record::Fence, b"")).take(LOCKS_MAX);
-        if environment.has(Feature::UnlimitedGuards) || locks().count() < LOCKS_MAX {
-            return Ok(quota::check_space(store, environment, || guard.encoded_len())?);
+        if environment.replays_before(PastFeature::UnlimitedGuards) && locks().count() >= LOCKS_MAX {
+            let message =
+                format!("the primitive is guarded by {LOCKS_MAX} locks already: use fewer locks for it");
+            return Err(Failure::rejected(ErrorCode::ResourceExhausted, message));
         }
-        let message =
-            format!("the primitive is guarded by {LOCKS_MAX} locks already: use fewer locks for it");
-        return Err(Failure::rejected(ErrorCode::ResourceExhausted, message));
+        return Ok(quota::check_space(store, environment, || guard.encoded_len())?);
     };
     let seen = decode(&seen)?;
     if guard.fence >= seen {
@@ -122,7 +122,7 @@ pub(crate) fn remember(
     guard: &FenceGuard,
 ) -> Outcome<()> {
     let view = View::new(&*store, *environment, primitive);
-    let is_beyond = environment.has(Feature::UnlimitedGuards)
+    let is_beyond = !environment.replays_before(PastFeature::UnlimitedGuards)
         && view.get(Record::Fence, &guard.lock.to_be_bytes())?.is_none()
         && store.size(Table::Data, &keys::data_inline(primitive, Record::Fence, b"")).pairs
             >= LOCKS_MAX as u64;

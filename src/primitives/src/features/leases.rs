@@ -7,7 +7,7 @@
 //! Before feature level 4, all time until the last leader change is a gap: leases restart.
 
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
-use synod_types::{Feature, LogTime};
+use synod_types::{LogTime, PastFeature};
 
 use crate::engine::apply::expect_no_rejection;
 use crate::engine::context::{Environment, Outcome, View, decode, encode};
@@ -70,7 +70,7 @@ impl Gaps {
 /// When a lease ends that was granted or last renewed at `start`. A later call never returns an earlier time.
 pub(crate) fn end(view: &View<'_>, start: LogTime, length_ms: u64) -> Outcome<LogTime> {
     let leader_since = view.environment.leader_since;
-    if start >= leader_since || !view.environment.has(Feature::LeaseGrace) {
+    if start >= leader_since || view.environment.replays_before(PastFeature::LeaseGrace) {
         return Ok(start.max(leader_since).plus_ms(length_ms));
     }
     let mut end = start.plus_ms(length_ms);
@@ -93,7 +93,7 @@ pub fn leader_changed(
     time: LogTime,
     might_skip: bool,
 ) -> Result<(), Fault> {
-    if !before.has(Feature::LeaseGrace) {
+    if before.replays_before(PastFeature::LeaseGrace) {
         return Ok(());
     }
     // An overdue timer shows that there was no leader. It fires at its deadline, and can start a lease there.
@@ -111,7 +111,7 @@ pub fn leader_changed(
 
 /// Lets the next leader restart all leases, because acknowledged renewals might be lost.
 pub(crate) fn restart(store: &mut dyn StateStore, environment: &Environment<'_>) -> Outcome<()> {
-    if !environment.has(Feature::LeaseGrace) {
+    if environment.replays_before(PastFeature::LeaseGrace) {
         return Ok(());
     }
     Gaps { restarts: true, ..Gaps::until(environment.now) }.write(store)

@@ -1,7 +1,7 @@
 //! Counts how the deliveries of a queue or a consumer end.
 
 use synod_proto::primitive::v1::DeliveryCounts;
-use synod_types::Feature;
+use synod_types::PastFeature;
 
 use crate::engine::context::Environment;
 
@@ -15,7 +15,7 @@ pub(crate) enum End {
     Dead,
 }
 
-/// Adds to one of the counts, if the feature level has them.
+/// Adds to one of the counts.
 #[inline]
 pub(crate) fn count(
     environment: &Environment<'_>,
@@ -23,7 +23,7 @@ pub(crate) fn count(
     end: End,
     added: u64,
 ) {
-    if added == 0 || !environment.has(Feature::DeliveryCounts) {
+    if added == 0 || environment.replays_before(PastFeature::DeliveryCounts) {
         return;
     }
     let counts = counts.get_or_insert_default();

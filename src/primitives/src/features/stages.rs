@@ -64,7 +64,7 @@ pub(crate) fn begun_on_partition(view: &View<'_>) -> Outcome<Vec<Transaction>> {
 fn fault(failure: Failure) -> Fault {
     match failure {
         Failure::Fault(fault) => fault,
-        Failure::Rejected(error) => Fault(error.to_string()),
+        Failure::Rejected(error) => Fault::new(error.to_string()),
     }
 }
 

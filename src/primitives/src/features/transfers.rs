@@ -16,7 +16,7 @@
 //! ends a transaction of a map: the primitive [`TRANSFERS`] answers the same query and commands.
 //!
 //! The source holds the place of a value in escrow: see [`list::escrow`] and [`queue::escrow`]. A value that was taken before
-//! [`Feature::ExactReturns`] returns as a new one. If the source has no space for that, it stays in escrow, and the leader tries again.
+//! [`PastFeature::ExactReturns`] returns as a new one. If the source has no space for that, it stays in escrow, and the leader tries again.
 
 use bytes::Bytes;
 use synod_proto::list::v1::InsertRequest;
@@ -26,7 +26,7 @@ use synod_proto::primitive::v1::transfer_request::{Add, Step};
 use synod_proto::primitive::v1::{Create, FenceGuard, TransferRequest, TransferResponse, Transferred};
 use synod_proto::queue::v1::PushRequest;
 use synod_storage::state::{Blob, StateStore};
-use synod_types::{ErrorCode, Feature, PrimitiveId, PrimitiveKind};
+use synod_types::{ErrorCode, PastFeature, PrimitiveId, PrimitiveKind};
 
 use crate::engine::apply::{remove_unused, run};
 use crate::engine::context::{Context, Environment, Failure, Outcome, View, decode};
@@ -192,7 +192,7 @@ impl Transfers<'_> {
         let Some(Move { value, remove }) = state_machine(kind).plan_move(&view, escrow.from_back)? else {
             return Ok(None);
         };
-        if !self.environment.has(Feature::ExactReturns) {
+        if self.environment.replays_before(PastFeature::ExactReturns) {
             run(self.store, self.environment, id, (None, guard), remove, self.changes)?;
             self.save(transaction, Transfer { value: Some(value.clone()), ..escrow })?;
             return Ok(Some(value));

@@ -6,7 +6,7 @@
 //! Records: `Queue`, the requests by place; `Request`, the place of each by its ID.
 
 use synod_proto::primitive::v1::FenceGuard;
-use synod_types::{ErrorCode, Feature, SessionId};
+use synod_types::{ErrorCode, PastFeature, SessionId};
 
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
@@ -86,9 +86,9 @@ pub(crate) fn is_repeated(context: &Context<'_>, request_id: &str) -> Outcome<bo
     Err(Failure::rejected(ErrorCode::AlreadyExists, "another session uses the request ID: use a new one"))
 }
 
-/// Rejects a request with `ResourceExhausted` if too many wait already, or at the first level if the partition is full.
+/// Rejects a request with `ResourceExhausted` if too many wait already.
 pub(crate) fn check(context: &Context<'_>, waiting: u64) -> Outcome<()> {
-    if !context.environment.has(Feature::QuotaByEffect) {
+    if context.environment.replays_before(PastFeature::QuotaByEffect) {
         context.check_space(WAITER_BYTES)?;
     }
     let most = context.limits().waiters;

@@ -10,7 +10,7 @@ use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
-use synod_types::{AccessLevel, ErrorCode, Feature};
+use synod_types::{AccessLevel, ErrorCode, PastFeature};
 
 use crate::engine::apply::Apply as _;
 use crate::engine::bounds;
@@ -88,11 +88,10 @@ impl StateMachine for Semaphore {
     fn configure(&self, context: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
         let Options::Semaphore(options) = options else { return Err(not_supported()) };
         bounds::number("limit", options.limit, 0, PERMITS_MAX)?;
-        if context.environment.has(Feature::SemaphoreLimitForWaiters) {
-            lock::apply_limit(context, options.limit)
-        } else {
-            Ok(())
+        if context.environment.replays_before(PastFeature::SemaphoreLimitForWaiters) {
+            return Ok(());
         }
+        lock::apply_limit(context, options.limit)
     }
 
     fn usage(&self, view: &View<'_>) -> Outcome<Usage> {

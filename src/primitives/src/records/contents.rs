@@ -10,7 +10,7 @@
 //! An index is never equal to the ID of a primitive, whose highest bit is set.
 
 use synod_storage::state::{Fault, KeyRange, StateStore, Table};
-use synod_types::{Feature, Limits, PrimitiveId};
+use synod_types::{Limits, PastFeature, PrimitiveId};
 
 use crate::engine::context::Environment;
 use crate::engine::timers::{
@@ -63,11 +63,10 @@ pub(crate) fn mark_unused(
     environment: &Environment<'_>,
     prefix: &[u8],
 ) -> Result<(), Fault> {
-    if environment.has(Feature::ReclaimableChunks) {
-        store.put(Table::Data, &unused(prefix), &[1]).map(drop)
-    } else {
-        Ok(())
+    if environment.replays_before(PastFeature::ReclaimableChunks) {
+        return Ok(());
     }
+    store.put(Table::Data, &unused(prefix), &[1]).map(drop)
 }
 
 /// Removes unused chunks of any primitive until the partition has space for a chunk of `added_bytes`.
@@ -134,17 +133,16 @@ pub(crate) fn discard_archived(
     step(store, environment, &ARCHIVE, prefix)
 }
 
-/// As [`discard`], for the table `Payloads`. It is empty at the first feature level.
+/// As [`discard`], for the table `Payloads`.
 pub(crate) fn discard_payloads(
     store: &mut dyn StateStore,
     environment: &Environment<'_>,
     prefix: Vec<u8>,
 ) -> Result<(), Fault> {
-    if environment.has(Feature::PayloadsOnDisk) {
-        step(store, environment, &PAYLOADS, prefix)
-    } else {
-        Ok(())
+    if environment.replays_before(PastFeature::PayloadsOnDisk) {
+        return Ok(());
     }
+    step(store, environment, &PAYLOADS, prefix)
 }
 
 /// Lets timers remove the records of contents from all tables.

@@ -5,7 +5,7 @@ use prost::Message;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create, DeleteResponse, FenceGuard, MoveRequest};
 use synod_storage::state::{Fault, StateStore};
-use synod_types::{Error, ErrorCode, Feature, LogTime, PrimitiveId, PrimitiveKind, SessionId};
+use synod_types::{Error, ErrorCode, LogTime, PastFeature, PrimitiveId, PrimitiveKind, SessionId};
 
 use crate::engine::account::{
     Account, {self},
@@ -73,57 +73,71 @@ pub fn apply_in_place(
     command: &mut Command,
     changes: &mut Vec<Change>,
 ) -> Result<Result<Bytes, Error>, Fault> {
-    let (meter, is_limited, seen) = (environment.meter, environment.has(Feature::WorkBudget), changes.len());
+    let meter = environment.meter;
+    let is_limited = environment.limits_work();
+    let earlier_changes = changes.len();
     let account = match Account::open(store, environment, command) {
         Ok(account) => account,
         Err(Failure::Rejected(error)) => return Ok(Err(error)),
         Err(Failure::Fault(fault)) => return Err(fault),
     };
     meter.begin(is_limited, true);
-    if environment.has(Feature::LargeCommands) {
+    if !environment.replays_before(PastFeature::LargeCommands) {
         meter.allow_earning();
     }
-    let unmetered = store;
-    let mut store = if is_limited {
-        Metered::with_journal(&mut *unmetered, meter)
-    } else {
-        Metered::new(&mut *unmetered, meter)
-    };
-    let has_references = matches!(
+    // A command can exceed its budget or a quota after it has written, so its writes must be undoable.
+    let mut metered_store =
+        if is_limited { Metered::with_journal(&mut *store, meter) } else { Metered::new(&mut *store, meter) };
+    // Read it now, because the execution takes the operation.
+    let can_refer_to_payloads = matches!(
         command.operation,
         Some(Operation::StreamFetch(_) | Operation::QueueReceive(_) | Operation::QueuePop(_))
     );
-    let outcome = Quota::admit(&store, &environment, command).and_then(|quota| {
-        let response = dispatch(&mut store, environment, command, changes)?;
-        meter.charge(metered::copying(response.len()));
-        quota.check_effect(&store, &environment, response.len())?;
-        if let Some(account) = &account {
-            let limit = meter.application_limit();
-            account.check(&store, limit, quota.ceiling_of_application(&environment, limit))?;
-        }
-        Ok(response)
-    });
+    let outcome = execute_within_quotas(&mut metered_store, environment, account.as_ref(), command, changes);
     match metered::check_budget(meter, outcome) {
         Ok(response) => {
             // A move uses a pop, but returns another response.
-            if !has_references {
+            if !can_refer_to_payloads {
                 meter.forget_result();
             }
-            drop(store);
-            account.map_or(Ok(()), |account| account.close(unmetered, environment))?;
+            drop(metered_store);
+            if let Some(account) = account {
+                account.close(store, environment)?;
+            }
             Ok(Ok(response))
         }
         Err(Failure::Rejected(error)) => {
-            debug_assert!(is_limited || changes.len() == seen, "a rejected command emits nothing");
-            changes.truncate(seen);
+            debug_assert!(is_limited || changes.len() == earlier_changes, "a rejected command emits nothing");
+            changes.truncate(earlier_changes);
             meter.take_deferred();
-            store.undo()?;
+            metered_store.undo()?;
             Ok(Err(error))
         }
         Err(Failure::Fault(fault)) => Err(fault),
     }
 }
 
+/// Executes a command, and rejects it if its effect exceeds a limit of the partition or of its application.
+#[inline]
+fn execute_within_quotas(
+    store: &mut impl StateStore,
+    environment: Environment<'_>,
+    account: Option<&Account>,
+    command: &mut Command,
+    changes: &mut Vec<Change>,
+) -> Outcome<Bytes> {
+    let quota = Quota::admit(&*store, &environment, command)?;
+    let response = dispatch(store, environment, command, changes)?;
+    environment.meter.charge(metered::copying(response.len()));
+    quota.check_effect(&*store, &environment, response.len())?;
+    if let Some(account) = account {
+        let limit = environment.meter.application_limit();
+        account.check(&*store, limit, quota.ceiling_of_application(&environment, limit))?;
+    }
+    Ok(response)
+}
+
+/// Checks the conditions of a command, then passes its operation to the code that executes it.
 fn dispatch(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
@@ -138,7 +152,8 @@ fn dispatch(
         ref expected_options,
         ref mut operation,
     } = *command;
-    let (primitive, first_use) = (PrimitiveId(primitive), first_use.as_ref());
+    let primitive = PrimitiveId(primitive);
+    let first_use = first_use.as_ref();
     if let Some(Operation::ConfirmFence(request)) = operation.as_ref() {
         return fences::confirm(store, &environment, primitive, guard, request).map(|()| Bytes::new());
     }
@@ -152,11 +167,11 @@ fn dispatch(
     if let (Some(options), Some(operation)) = (expected_options, operation.as_ref()) {
         option_changes::check(&View::new(&*store, environment, primitive), operation, options)?;
     }
+    // With `first_use`, the permission for any application would allow it.
+    let finishes_transfer =
+        primitive == TRANSFERS && first_use.is_none() && !environment.replays_before(PastFeature::Transfers);
     let response = match operation.take().ok_or_else(not_supported)? {
-        // With `first_use`, the permission for any application would allow it.
-        operation if primitive == TRANSFERS && first_use.is_none() && environment.has(Feature::Transfers) => {
-            Transfers { store, environment, changes }.finish(operation)
-        }
+        operation if finishes_transfer => Transfers { store, environment, changes }.finish(operation),
         Operation::ListTransfer(request) => {
             let list = (primitive, PrimitiveKind::List);
             Transfers { store, environment, changes }.step(list, (first_use.cloned(), guard), request)
@@ -189,6 +204,7 @@ fn dispatch(
         }
         command => run(store, environment, primitive, (first_use, guard), command, changes),
     }?;
+    // Of two writes that expect the same version, only one can succeed, even if it changes nothing.
     if let Some(expected) = expected {
         expected.outdate(&mut Context::new(store, environment, primitive, changes))?;
     }
@@ -205,7 +221,8 @@ pub(crate) fn run(
     changes: &mut Vec<Change>,
 ) -> Outcome<Bytes> {
     let kind = command.kind().ok_or_else(not_supported)?;
-    environment.meter.set_decoding(state_machine(kind).work_per_byte());
+    let of_type = state_machine(kind);
+    environment.meter.set_decoding(of_type.work_per_byte());
     let found = registry::find_as(&*store, primitive, kind)?;
     let is_new = found.is_none();
     if is_new {
@@ -213,15 +230,15 @@ pub(crate) fn run(
     }
     let is_cache = found.is_some_and(|found| found.is_cache);
     let mut cache = if is_cache { Cache::read(&*store, primitive)? } else { None };
-    let before = cache.as_ref().map(Cache::size);
+    let cache_size_before = cache.as_ref().map(Cache::size);
     let mut context = Context::new(store, environment, primitive, changes).with_cache(cache.as_mut());
     context.guard = guard;
-    let can_end_use = state_machine(kind).can_end_use(&command);
-    let response = state_machine(kind).apply(&mut context, command);
+    let can_end_use = of_type.can_end_use(&command);
+    let response = of_type.apply(&mut context, command);
     match response {
         Ok(_) => {
-            if let Some(before) = before {
-                cache::hold_bound(&mut context, kind, before)?;
+            if let Some(size_before) = cache_size_before {
+                cache::hold_bound(&mut context, kind, size_before)?;
             }
             if let Some(cache) = cache {
                 cache.write(store, primitive)?;
@@ -233,6 +250,7 @@ pub(crate) fn run(
                 remove_unused(store, environment, primitive, kind)?;
             }
         }
+        // A rejected first use must not leave the primitive behind.
         Err(Failure::Rejected(_)) if is_new => drop(registry::delete(store, primitive)?),
         Err(_) => {}
     }
@@ -337,7 +355,7 @@ pub fn fire_timer(
     unfinished: &mut Vec<UnfinishedTransaction>,
 ) -> Result<bool, Fault> {
     let Some(due) = timers::take_due(store, until)? else { return Ok(false) };
-    environment.meter.begin(environment.has(Feature::WorkBudget), false);
+    environment.meter.begin(environment.limits_work(), false);
     let store = &mut Metered::new(store, environment.meter);
     expect_no_rejection(fire(store, environment, due, changes, unfinished))?;
     Ok(true)
@@ -400,7 +418,7 @@ pub fn session_ended(
     session: SessionId,
     changes: &mut Vec<Change>,
 ) -> Result<(), Fault> {
-    environment.meter.begin(environment.has(Feature::WorkBudget), false);
+    environment.meter.begin(environment.limits_work(), false);
     let store = &mut Metered::new(store, environment.meter);
     expect_no_rejection(end_session(store, environment, session, PRIMITIVES_AT_ONCE, changes))
 }
@@ -414,7 +432,7 @@ pub fn end_session_later(
     environment: Environment<'_>,
     session: SessionId,
 ) -> Result<(), Fault> {
-    environment.meter.begin(environment.has(Feature::WorkBudget), false);
+    environment.meter.begin(environment.limits_work(), false);
     let store = &mut Metered::new(store, environment.meter);
     expect_no_rejection(end_session(store, environment, session, 0, &mut Vec::new()))
 }
@@ -427,9 +445,11 @@ fn end_session(
     max: u64,
     changes: &mut Vec<Change>,
 ) -> Outcome<()> {
+    let owned_max = if environment.limits_work() { OWNED_AT_ONCE } else { usize::MAX };
     for _ in 0..max {
-        let most = if environment.has(Feature::WorkBudget) { OWNED_AT_ONCE } else { usize::MAX };
-        let Some((primitive, owned)) = ownership::take_next(store, session, most)? else { return Ok(()) };
+        let Some((primitive, owned)) = ownership::take_next(store, session, owned_max)? else {
+            return Ok(());
+        };
         end_session_in(store, environment, primitive, owned, changes)?;
         if environment.meter.is_exhausted() {
             break;
@@ -462,7 +482,7 @@ fn end_session_in(
 pub(crate) fn expect_no_rejection(outcome: Outcome<()>) -> Result<(), Fault> {
     outcome.map_err(|failure| match failure {
         Failure::Fault(fault) => fault,
-        Failure::Rejected(error) => Fault(format!("a change that must succeed was rejected: {error}")),
+        Failure::Rejected(error) => Fault::new(format!("a change that must succeed was rejected: {error}")),
     })
 }
 

@@ -4,7 +4,7 @@
 //! nothing of it. A partition from before feature level 4 has no epoch until the first one begins.
 
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
-use synod_types::Feature;
+use synod_types::PastFeature;
 
 use super::{Gap, floor, read_number, skip_in_all, stored_floor, write_number};
 use crate::engine::apply::expect_no_rejection;
@@ -30,9 +30,9 @@ const LONG_REVISION: u64 = 10_u64.pow(15);
 /// A restore or a recovery.
 #[derive(Clone, Copy, Debug)]
 pub struct Loss {
-    /// As in [`raise_floor`](super::raise_floor).
+    /// A number that all counters must exceed afterward.
     pub floor: u64,
-    /// As in [`skip_numbers`](super::skip_numbers).
+    /// How many numbers each primitive skips.
     pub length: u64,
     /// The number of the new epoch.
     pub epoch: u64,
@@ -70,7 +70,8 @@ const fn clock_for(revision: u64, wall_ms: u64) -> u64 {
     })
 }
 
-/// Skips numbers as [`skip_numbers`](super::skip_numbers) does, and begins an epoch if the feature level has them.
+/// Skips numbers in every primitive of the partition, and begins an epoch if the feature level has them. The work grows with the
+/// number of primitives. It emits no events, because no watch continues across it. The next leader restarts all leases.
 ///
 /// # Errors
 /// [`Fault`] if the store fails.
@@ -78,7 +79,7 @@ pub fn skip_lost(store: &mut dyn StateStore, environment: Environment<'_>, loss:
     environment.meter.begin(false, false);
     let Loss { floor, length, epoch, clock_ms, age_ms } = loss;
     let jump = Jump { floor: stored_revision_floor(&*store)?, clock_ms, age_ms };
-    let revisions = environment.has(Feature::Epochs).then_some(jump);
+    let revisions = if environment.replays_before(PastFeature::Epochs) { None } else { Some(jump) };
     // Keyspaces without a header read their floor, which must not move before they have skipped.
     let gap = Gap { floor: stored_floor(&*store)?.max(floor), length, revisions };
     expect_no_rejection(skip_in_all(store, environment, gap))?;
@@ -89,7 +90,10 @@ pub fn skip_lost(store: &mut dyn StateStore, environment: Environment<'_>, loss:
 
 /// The revision of a keyspace before its first use.
 pub(crate) fn revision_floor(view: &View<'_>) -> Outcome<u64> {
-    if view.environment.has(Feature::Epochs) { Ok(stored_revision_floor(view.store)?) } else { floor(view) }
+    if view.environment.replays_before(PastFeature::Epochs) {
+        return floor(view);
+    }
+    Ok(stored_revision_floor(view.store)?)
 }
 
 fn stored_revision_floor(store: &dyn StateRead) -> Result<u64, Fault> {

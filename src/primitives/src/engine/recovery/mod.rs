@@ -7,10 +7,9 @@
 pub(crate) mod epoch;
 
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
-use synod_types::{Feature, PrimitiveId, PrimitiveKind};
+use synod_types::{PastFeature, PrimitiveId, PrimitiveKind};
 
 pub(crate) use self::epoch::begin_epoch;
-use crate::engine::apply::expect_no_rejection;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::registry;
 use crate::features::leases;
@@ -41,21 +40,19 @@ impl Gap {
     }
 }
 
-/// Skips `length` numbers in every primitive of the partition. The work grows with their count: call it only while the replica
-/// is stopped. It emits no events, because no watch continues across a recovery. The next leader restarts all leases.
-///
-/// # Errors
-/// [`Fault`] if the store fails.
-pub fn skip_numbers(
+/// As [`epoch::skip_lost`], but without an epoch at any level.
+#[cfg(test)]
+pub(crate) fn skip_numbers(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
     length: u64,
 ) -> Result<(), Fault> {
     environment.meter.begin(false, false);
     let gap = Gap { floor: stored_floor(&*store)?, length, revisions: None };
-    expect_no_rejection(skip_in_all(store, environment, gap))
+    crate::engine::apply::expect_no_rejection(skip_in_all(store, environment, gap))
 }
 
+/// Advances the numbers of every primitive, and the floor for those that do not exist yet.
 fn skip_in_all(store: &mut dyn StateStore, environment: Environment<'_>, gap: Gap) -> Outcome<()> {
     for (id, kind) in all_primitives(&*store)? {
         skip(kind, &mut Context::new(store, environment, id, &mut Vec::new()), gap)?;
@@ -64,11 +61,8 @@ fn skip_in_all(store: &mut dyn StateStore, environment: Environment<'_>, gap: Ga
     Ok(raise_floor(store, gap.after(0))?)
 }
 
-/// Raises the floor of the partition to at least this number. The next [`skip_numbers`] advances all counters beyond it.
-///
-/// # Errors
-/// [`Fault`] if the store fails.
-pub fn raise_floor(store: &mut dyn StateStore, floor: u64) -> Result<(), Fault> {
+/// Raises the floor of the partition to at least this number.
+fn raise_floor(store: &mut dyn StateStore, floor: u64) -> Result<(), Fault> {
     let floor = floor.max(stored_floor(&*store)?);
     write_number(store, Table::Registry, keys::REGISTRY_FLOOR, floor)
 }
@@ -113,7 +107,10 @@ fn skip(kind: PrimitiveKind, context: &mut Context<'_>, gap: Gap) -> Outcome<()>
 
 /// The value of a counter before its first use. 0 if the partition was never recovered, and at the first feature level.
 pub(crate) fn floor(view: &View<'_>) -> Outcome<u64> {
-    Ok(if view.environment.has(Feature::NumberFloor) { stored_floor(view.store)? } else { 0 })
+    if view.environment.replays_before(PastFeature::NumberFloor) {
+        return Ok(0);
+    }
+    Ok(stored_floor(view.store)?)
 }
 
 fn stored_floor(store: &dyn StateRead) -> Result<u64, Fault> {
@@ -123,9 +120,7 @@ fn stored_floor(store: &dyn StateRead) -> Result<u64, Fault> {
 fn read_number(store: &dyn StateRead, table: Table, key: &[u8]) -> Result<Option<u64>, Fault> {
     let Some(stored) = store.get(table, key)? else { return Ok(None) };
     let number = stored.strip_prefix(&[FORMAT]).and_then(keys::subkey_number);
-    number
-        .map(Some)
-        .ok_or_else(|| Fault("cannot read a stored floor or epoch: unknown format or damaged".into()))
+    number.map(Some).ok_or_else(|| Fault::unreadable("floor or epoch"))
 }
 
 fn write_number(store: &mut dyn StateStore, table: Table, key: &[u8], number: u64) -> Result<(), Fault> {

@@ -45,7 +45,7 @@ fn ids(store: &dyn StateRead, range: KeyRange) -> impl Iterator<Item = Result<Pr
     store.scan(Table::Registry, range).map(|pair| {
         let (key, _) = pair?;
         let id = key.get(1..).and_then(keys::subkey_number);
-        id.map(PrimitiveId).ok_or_else(|| Fault("cannot read the ID of a cache".to_owned()))
+        id.map(PrimitiveId).ok_or_else(|| Fault::new("cannot read the ID of a cache"))
     })
 }
 
@@ -87,6 +87,6 @@ pub fn cache_entries(
 fn no_rejection<T>(outcome: Outcome<T>) -> Result<T, Fault> {
     outcome.map_err(|failure| match failure {
         Failure::Fault(fault) => fault,
-        Failure::Rejected(error) => Fault(format!("a cache cannot be read: {error}")),
+        Failure::Rejected(error) => Fault::new(format!("a cache cannot be read: {error}")),
     })
 }

@@ -27,7 +27,7 @@ pub(crate) use stats::stats;
 use prost::Message as _;
 use synod_proto::primitive::v1::Eviction;
 use synod_storage::state::{Blob, Fault, StateRead, StateStore, Table};
-use synod_types::{Feature, PrimitiveId};
+use synod_types::{PastFeature, PrimitiveId};
 
 use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
@@ -113,7 +113,7 @@ const fn exceeds(size: u64, max: u64) -> bool {
 /// Rejects an entry with `Invalid` if it alone exceeds the limit of a cache: all others would be evicted, and then this one.
 pub(crate) fn check_fit(view: &View<'_>, entry_bytes: u64) -> Outcome<()> {
     let max = view.cache_bytes;
-    if !exceeds(entry_bytes, max) || !view.environment.has(Feature::CacheEntryLimit) {
+    if !exceeds(entry_bytes, max) || view.environment.replays_before(PastFeature::CacheEntryLimit) {
         return Ok(());
     }
     let message = format!(

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_proto::map::v1::Transaction;
 use synod_proto::primitive::v1::{Description, FenceGuard, Usage, undo};
 use synod_storage::state::{Fault, KeyRange, StateStore, Table, pair_bytes};
-use synod_types::{Error, ErrorCode, Feature, Index, LogTime, PrimitiveId, PrimitiveKind};
+use synod_types::{Error, ErrorCode, FeatureLevel, Index, LogTime, PrimitiveId, PrimitiveKind};
 
 use super::merge::Index as KeyIndex;
 use super::staging::TABLES;
@@ -63,7 +63,7 @@ impl<'a> Settled<'a> {
     ) -> Result<Self, Error> {
         let level = environment.level.get();
         let mut environment =
-            Environment { level: environment.level.max(Feature::Undo.level()), ..environment };
+            Environment { level: environment.level.max(FeatureLevel::OLDEST_SERVED), ..environment };
         environment.meter.begin(false, false);
         end_waits(&mut *store, environment).map_err(error)?;
         loop {

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{VersionRequest, VersionResponse};
-use synod_types::{ErrorCode, Feature, PrimitiveKind};
+use synod_types::{ErrorCode, PastFeature, PrimitiveKind};
 
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::registry;
@@ -38,10 +38,14 @@ pub(crate) fn check(view: &View<'_>, command: &Operation, expected: u64) -> Outc
     let key = of_type.key_of(command);
     let found = of_type.version(&view, &key)?;
     if found == expected {
-        return Ok((found != 0 && view.environment.has(Feature::EqualWritesChangeVersion))
-            .then(|| Expected { kind, key: key.into_owned(), version: found }));
+        if found == 0 || view.environment.replays_before(PastFeature::EqualWritesChangeVersion) {
+            return Ok(None);
+        }
+        return Ok(Some(Expected { kind, key: key.into_owned(), version: found }));
     }
-    if view.environment.has(Feature::RetriesWithoutConflict) && of_type.is_retry(&view, command)? {
+    if !view.environment.replays_before(PastFeature::RetriesWithoutConflict)
+        && of_type.is_retry(&view, command)?
+    {
         return Ok(None);
     }
     Err(Failure::rejected(

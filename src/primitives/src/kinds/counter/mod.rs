@@ -17,7 +17,7 @@ use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
-use synod_types::Feature;
+use synod_types::PastFeature;
 
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Failure, Outcome, View};
@@ -99,7 +99,7 @@ impl StateMachine for Counter {
     }
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
-        Ok(!view.environment.has(Feature::ExpiredCountersEnd)
+        Ok(view.environment.replays_before(PastFeature::ExpiredCountersEnd)
             || view.get(Record::Item, b"")?.is_some()
             || expiry::expires(view)?)
     }

@@ -6,7 +6,7 @@
 
 use prost::encoding::{decode_varint, encode_varint};
 use synod_storage::state::{Blob, Fault, KeyRange, Table};
-use synod_types::Feature;
+use synod_types::PastFeature;
 
 use super::history::Section;
 use crate::engine::context::{Context, Failure, Outcome, View};
@@ -44,7 +44,8 @@ pub(super) fn complete(contents: &mut Context<'_>, revision: i64, count: u32) ->
 
 /// Packs the latest changes.
 pub(super) fn pack(contents: &mut Context<'_>) -> Outcome<()> {
-    let (view, stays) = (contents.view(), contents.environment.has(Feature::ChangesInMemory));
+    let view = contents.view();
+    let stays = !contents.environment.replays_before(PastFeature::ChangesInMemory);
     let latest = view.store.scan_back(Table::Data, keys::data_range(view.primitive, Record::Change, b""));
     let singles =
         latest.take_while(|pair| pair.as_ref().map_or(true, |(_, stored)| stored.first() == Some(&SINGLE)));

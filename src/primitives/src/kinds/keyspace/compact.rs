@@ -2,7 +2,7 @@
 
 use synod_proto::keyspace::v1::{CompactRequest, CompactResponse, Options};
 use synod_storage::state::Table;
-use synod_types::{ErrorCode, Feature, LogTime};
+use synod_types::{ErrorCode, LogTime, PastFeature};
 
 use super::history::{DELETION_BYTES, revision_of, versions_before};
 use super::record::{COMPACTION, Header, compacted, future};
@@ -127,7 +127,7 @@ pub(super) fn hidden_step(
 
 fn is_nearly_full(context: &Context<'_>) -> bool {
     let environment = &context.environment;
-    (environment.meter.is_volume_full() && environment.has(Feature::CompactionOnFullVolume))
+    (environment.meter.is_volume_full() && !environment.replays_before(PastFeature::CompactionOnFullVolume))
         || context.view().store.bytes() > context.limits().state_bytes / 3 * 2
 }
 

@@ -11,7 +11,7 @@ use synod_proto::keyspace::v1::{
     record,
 };
 use synod_storage::state::Blob;
-use synod_types::{Feature, LogTime, Reason};
+use synod_types::{LogTime, PastFeature, Reason};
 
 use super::budget::Budget;
 use super::history;
@@ -44,7 +44,7 @@ const WAIT_MS: u64 = 500;
 /// Before feature level 3: how many keys of an ended lease one command deletes. All replicas must use the same number.
 const KEYS_AT_ONCE: usize = 10_000;
 
-/// From feature level 3 on: the work that one command spends on the keys of an ended lease. It is more than the usual share,
+/// The work that one command spends on the keys of an ended lease. It is more than the usual share,
 /// because etcd deletes all keys of a lease in one revision.
 const WORK_AT_ONCE: u64 = 4 * Meter::SHARE;
 
@@ -92,7 +92,7 @@ impl Apply for GrantLeaseRequest {
         let chosen = context.environment.index.get().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1;
         let mut id = if self.id == 0 { i64::try_from(chosen).unwrap_or_default().max(1) } else { self.id };
         // Another group can have chosen the same IDs for leases that were imported.
-        let tries_next = self.id == 0 && context.environment.has(Feature::KeyspaceImport);
+        let tries_next = self.id == 0 && !context.environment.replays_before(PastFeature::KeyspaceImport);
         let mut writer = Writer::new(Header::writable(&context.view())?, context);
         Access::of(&writer.view(), &writer.header, self.identity.as_ref())?;
         while writer.view().get(Record::Holder, &id.to_be_bytes())?.is_some() {
@@ -154,7 +154,7 @@ impl Apply for RevokeLeaseRequest {
 
 /// Deletes the keys of a lease, in their order, and then the lease. Returns false if a long write must continue.
 fn end(writer: &mut Writer<'_, '_>, id: i64, lease: Lease) -> Outcome<bool> {
-    if !writer.view().environment.has(Feature::LargeCommands) {
+    if writer.view().environment.replays_before(PastFeature::LargeCommands) {
         return end_in_revisions(writer, id, lease).map(|()| true);
     }
     let is_done = delete_keys(writer, id)?;

@@ -92,7 +92,7 @@ impl Execute for StateRequest {
             moved_from: header.moved_from,
             limits: Some(view.limits().into()),
             used_bytes: view.store.bytes(),
-            supports_moves: view.environment.has(Feature::KeyspaceMoves),
+            supports_moves: true,
             is_provisional: state == State::Unused && header.is_provisional,
             supports_provisional: view.environment.has(Feature::ProvisionalRevisions),
         })

@@ -9,7 +9,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::samples::{Draft, Samples, SeededRandom};
-use synod_types::{AccessLevel, ErrorCode, FeatureLevel, PrimitiveKind};
+use synod_types::{AccessLevel, ErrorCode, PrimitiveKind};
 
 use super::tests::{Keyspace, everything, put};
 use crate::engine::state_machine::StateMachine as _;
@@ -41,17 +41,14 @@ impl Keyspace {
 }
 
 #[test]
-fn state_of_a_missing_keyspace_has_the_limits_at_every_level() {
-    for level in 1..=4 {
-        let mut keyspace = Keyspace::new();
-        keyspace.machine.level = FeatureLevel(level);
-        let state = keyspace.state();
-        assert_eq!(
-            (state.state(), state.revision, state.keys, state.supports_moves),
-            (State::Unused, 1, 0, level == 4)
-        );
-        assert_eq!(state.limits.unwrap().key_bytes, keyspace.machine.limits.key_bytes);
-    }
+fn state_of_a_missing_keyspace_has_the_limits() {
+    let mut keyspace = Keyspace::new();
+    let state = keyspace.state();
+    assert_eq!(
+        (state.state(), state.revision, state.keys, state.supports_moves),
+        (State::Unused, 1, 0, true)
+    );
+    assert_eq!(state.limits.unwrap().key_bytes, keyspace.machine.limits.key_bytes);
 }
 
 #[test]

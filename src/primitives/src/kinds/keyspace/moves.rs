@@ -13,7 +13,7 @@ use synod_proto::keyspace::v1::record::Item;
 use synod_proto::keyspace::v1::{
     ImportResponse, {self as wire},
 };
-use synod_types::{ErrorCode, Feature, Reason};
+use synod_types::{ErrorCode, PastFeature, Reason};
 
 use super::import::{Import, NUMBER_MAX, apply_records};
 use super::record::Header;
@@ -106,7 +106,7 @@ const fn can_follow(current: Stage, next: Stage) -> bool {
 
 impl Move {
     pub(super) fn read(view: &View<'_>) -> Outcome<Option<Self>> {
-        if !view.environment.has(Feature::KeyspaceMoves) {
+        if view.environment.replays_before(PastFeature::KeyspaceMoves) {
             return Ok(None);
         }
         view.read(Record::Header, SUBKEY, "move")

@@ -15,7 +15,7 @@ use synod_proto::etcd::etcdserverpb::{
 };
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1::{TransactRequest, TransactResponse};
-use synod_types::{Feature, Reason};
+use synod_types::{PastFeature, Reason};
 
 use super::budget::Budget;
 use super::interval::Interval;
@@ -206,7 +206,7 @@ impl Precheck<'_, '_, '_> {
 
     fn delete(&mut self, delete: &DeleteRangeRequest) -> Outcome<()> {
         // Only results have a limit.
-        if self.writer.view().environment.has(Feature::LargeCommands)
+        if !self.writer.view().environment.replays_before(PastFeature::LargeCommands)
             && !delete.prev_kv
             && self.puts.is_none()
         {
@@ -317,8 +317,11 @@ fn delete(
     response: &mut DeleteRangeResponse,
 ) -> Outcome<bool> {
     let interval = Interval::new(&request.key, &request.range_end);
-    let at_once =
-        if writer.view().environment.has(Feature::LargeCommands) { KEYS_AT_ONCE } else { usize::MAX };
+    let at_once = if writer.view().environment.replays_before(PastFeature::LargeCommands) {
+        usize::MAX
+    } else {
+        KEYS_AT_ONCE
+    };
     loop {
         let found: Vec<KeyValue> =
             history::scan(&writer.view(), &interval).take(at_once).collect::<Outcome<_>>()?;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use synod_proto::etcd::mvccpb::KeyValue;
-use synod_types::Feature;
+use synod_types::PastFeature;
 
 use super::record::Header;
 use super::{age, change_log, history};
@@ -50,7 +50,7 @@ impl<'c, 'a> Writer<'c, 'a> {
     pub(super) fn must_pause(&self) -> bool {
         let environment = &self.context.environment;
         self.changes > 0
-            && environment.has(Feature::LargeCommands)
+            && !environment.replays_before(PastFeature::LargeCommands)
             && environment.meter.defers()
             && self.context.is_exhausted()
     }

@@ -2,7 +2,7 @@
 
 use synod_proto::lock::v1::Mode;
 use synod_storage::state::Fault;
-use synod_types::{Feature, Fence, LogTime, SessionId};
+use synod_types::{Fence, LogTime, PastFeature, SessionId};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::timers::StoredTimer;
@@ -110,9 +110,9 @@ pub(super) struct Waiter {
     pub(super) since_ms: Option<u64>,
 }
 
-/// The time from which the age of a new grant or request counts, if the feature level stores it.
+/// The time from which the age of a new grant or request counts.
 pub(super) fn since_now(environment: &Environment<'_>) -> Option<u64> {
-    environment.has(Feature::LockAges).then_some(environment.now.get())
+    if environment.replays_before(PastFeature::LockAges) { None } else { Some(environment.now.get()) }
 }
 
 /// The owner of a request. Only its owner can renew, release or repeat a request.

@@ -2,7 +2,7 @@
 
 use synod_proto::lock::v1::event::{Event as EventKind, GaveUp, Granted, Lost, Queued, Reason, Released};
 use synod_proto::primitive::v1::options::OfType;
-use synod_types::{Feature, Fence};
+use synod_types::{Fence, PastFeature};
 
 use super::record::{Header, Holder, Lease, Request, Share, State, Waiter};
 use super::timer::Purpose;
@@ -30,8 +30,8 @@ impl<'c, 'a> Transition<'c, 'a> {
     }
 
     pub(super) fn finish(self) -> Outcome<()> {
-        let can_have_limit =
-            self.header.waiters > 0 && self.context.environment.has(Feature::SemaphoreLimitForWaiters);
+        let can_have_limit = self.header.waiters > 0
+            && !self.context.environment.replays_before(PastFeature::SemaphoreLimitForWaiters);
         let options = if can_have_limit { self.context.options()? } else { None };
         self.finish_with_limit(if let Some(OfType::Semaphore(options)) = options { options.limit } else { 0 })
     }
@@ -209,12 +209,12 @@ impl<'c, 'a> Transition<'c, 'a> {
     /// Starts a lock delay, unless the current one ends later.
     fn delay(&mut self, delay_ms: u64) -> Outcome<()> {
         // A timer can start the delay in a time that the new leader has skipped.
-        let until = if delay_ms > 0 && self.context.environment.has(Feature::LeaseGrace) {
-            leases::end(&self.context.view(), self.context.now(), delay_ms)?
-        } else {
+        let until = if delay_ms == 0 || self.context.environment.replays_before(PastFeature::LeaseGrace) {
             self.context.now().plus_ms(delay_ms)
+        } else {
+            leases::end(&self.context.view(), self.context.now(), delay_ms)?
         };
-        if self.context.environment.has(Feature::StoredLockDelay) {
+        if !self.context.environment.replays_before(PastFeature::StoredLockDelay) {
             self.header.delay_ms = self.header.delay_ms.max(delay_ms);
         }
         if let Some(delay) = self.header.delay {

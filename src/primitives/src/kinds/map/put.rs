@@ -1,7 +1,7 @@
 //! `map put`: creates or replaces an entry, optionally only if it has an expected version.
 
 use synod_proto::map::v1::{PutRequest, PutResponse};
-use synod_types::Feature;
+use synod_types::PastFeature;
 
 use super::{Plan, Step, Write};
 use crate::engine::apply::Apply;
@@ -9,22 +9,26 @@ use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome, View};
 use crate::records::item::Item;
 
-/// Rejects with `Conflict` if the entry does not have the expected version. With `skip_if_equal`, and at the first
-/// feature level, a put without a TTL changes nothing if the entry already has this value and no TTL.
+/// Validates a put and decides what it writes. It changes nothing, so that a transaction can validate all its operations first.
+///
+/// Rejects with `Conflict` if the entry does not have the expected version. With `skip_if_equal`, a put without a TTL changes
+/// nothing if the entry already has this value and no TTL.
 pub(super) fn plan(request: PutRequest, view: &View<'_>) -> Outcome<Plan> {
-    bounds::key(&view.environment, "key", &request.key)?;
-    super::check_value(view, &request.key, &request.value)?;
-    bounds::ttl(request.ttl_ms)?;
-    let found = super::read(view, &request.key)?;
-    Item::expect_version(found.as_ref(), request.expected_version)?;
-    let PutRequest { key, value, ttl_ms, skip_if_equal, .. } = request;
-    let can_skip = skip_if_equal || !view.environment.has(Feature::EqualWritesChangeVersion);
+    let PutRequest { key, value, ttl_ms, expected_version, skip_if_equal, .. } = request;
+    bounds::key(&view.environment, "key", &key)?;
+    super::check_value(view, &key, &value)?;
+    bounds::ttl(ttl_ms)?;
+    let current = super::read(view, &key)?;
+    Item::expect_version(current.as_ref(), expected_version)?;
+
+    // The map can have a default TTL.
     let ttl_ms = view.ttl_ms(ttl_ms);
-    let is_same = |item: &Item| item.value == value && item.deadline.is_none() && ttl_ms.is_none();
-    let step = if can_skip && found.as_ref().is_some_and(is_same) {
-        Step::Keep(found)
-    } else {
-        Step::Write(Write { value, ttl_ms }, found)
+    let skips_equal = skip_if_equal || view.environment.replays_before(PastFeature::EqualWritesChangeVersion);
+    // A put with a TTL always moves the deadline, and one without removes it.
+    let is_equal = |item: &Item| item.value == value && item.deadline.is_none() && ttl_ms.is_none();
+    let step = match &current {
+        Some(item) if skips_equal && is_equal(item) => Step::Keep(current),
+        _ => Step::Write(Write { value, ttl_ms }, current),
     };
     Ok(Plan { key, step })
 }
@@ -33,9 +37,11 @@ impl Apply for PutRequest {
     type Response = PutResponse;
 
     fn apply(self, context: &mut Context<'_>) -> Outcome<PutResponse> {
-        let returns_previous = !self.omit_previous;
-        let done = plan(self, &context.view())?.perform(context)?;
-        Ok(PutResponse { version: done.version.get(), previous: done.previous.filter(|_| returns_previous) })
+        let omit_previous = self.omit_previous;
+        let planned = plan(self, &context.view())?;
+        let done = planned.perform(context)?;
+        let previous = if omit_previous { None } else { done.previous };
+        Ok(PutResponse { version: done.version.get(), previous })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use synod_proto::objects::v1::event::{Event as EventKind, Stored as StoredEvent};
 use synod_proto::objects::v1::{CommitRequest, CommitResponse};
-use synod_types::{ErrorCode, Feature};
+use synod_types::{ErrorCode, PastFeature};
 
 use super::record::{Stored, Upload};
 use super::transition::Transition;
@@ -92,7 +92,7 @@ fn discard_repetition(
     let is_same = (&object.upload_id, &object.metadata, &object.sha256)
         == (&request.upload_id, &request.metadata, &sha256)
         && is_expected(request, upload.chunks, upload.size, &sha256);
-    if !is_same || !transition.context.environment.has(Feature::RetriesWithoutConflict) {
+    if !is_same || transition.context.environment.replays_before(PastFeature::RetriesWithoutConflict) {
         return Ok(None);
     }
     transition.contents().discard_chunks(upload.content)?;

@@ -6,7 +6,7 @@
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::queue::v1::event::{Discarded, Event as EventKind};
 use synod_proto::queue::v1::{Options, SetPausedRequest, SetPausedResponse};
-use synod_types::{Feature, LogTime};
+use synod_types::{LogTime, PastFeature};
 
 use super::lookup::Found;
 use super::record::Header;
@@ -83,7 +83,7 @@ impl Apply for SetPausedRequest {
 /// Validates new options, and copies them to the header.
 pub(super) fn configure(context: &mut Context<'_>, options: &OfType) -> Outcome<()> {
     let OfType::Queue(options) = options else { return Ok(()) };
-    if !context.environment.has(Feature::QueueControls) {
+    if context.environment.replays_before(PastFeature::QueueControls) {
         return Ok(());
     }
     bounds::number("max_rate", options.max_rate().into(), 0, RATE_MAX)?;

@@ -4,7 +4,7 @@
 
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::queue::v1::event::{DeadLettered, Event as EventKind};
-use synod_types::Feature;
+use synod_types::PastFeature;
 
 use super::delays::Delay;
 use super::record::{Header, Stored};
@@ -27,7 +27,7 @@ impl Transition<'_, '_> {
     /// Adds a message that is no longer hidden: to the dead letters if it was delivered too often, otherwise to the queue.
     pub(super) fn put_back(&mut self, mut message: Stored, delay: Delay, cause: Cause) -> Outcome<()> {
         let requested = message.max_deliveries;
-        if self.context.environment.has(Feature::PromptDeadLetters)
+        if !self.context.environment.replays_before(PastFeature::PromptDeadLetters)
             && self.is_exhausted(&mut message, requested)?
         {
             self.add_dead(message, cause)
@@ -97,8 +97,8 @@ pub(super) fn configure(
         Some(Options::Queue(options)) if options.max_deliveries > 0 => options.max_deliveries,
         _ => u32::MAX,
     };
-    let is_lower =
-        limit(Some(options)) < limit(previous) && context.environment.has(Feature::PromptDeadLetters);
+    let is_lower = limit(Some(options)) < limit(previous)
+        && !context.environment.replays_before(PastFeature::PromptDeadLetters);
     if is_lower && Header::read(&context.view())?.ready > 0 {
         check_later(context, &[0; 9])?;
     }

@@ -59,7 +59,7 @@ use synod_proto::primitive::v1::transfer_request::Step;
 use synod_proto::primitive::v1::{TransferRequest, Transferred, Usage, event};
 use synod_proto::queue::v1::event::Event as EventKind;
 use synod_proto::queue::v1::{Event, MessageRecord, PopRequest};
-use synod_types::Feature;
+use synod_types::PastFeature;
 
 use self::record::{Header, Stored};
 pub(crate) use self::suspects::excuse_running;
@@ -192,7 +192,11 @@ impl StateMachine for Queue {
                 value: next.value(&contents)?,
                 priority: next.priority,
                 ttl_ms: next.deadline_ms.map(|end| end.saturating_sub(view.environment.now.get()).max(1)),
-                record: view.environment.has(Feature::MessageRecords).then(record),
+                record: if view.environment.replays_before(PastFeature::MessageRecords) {
+                    None
+                } else {
+                    Some(record())
+                },
             },
             remove: Command::QueuePop(PopRequest { back: from_back, ..Default::default() }),
         }))

@@ -5,7 +5,7 @@ use synod_proto::primitive::v1::{DeliveryCounts, DeliveryFailure};
 use synod_proto::queue::v1::{Message, MessageHeader, MessageRecord};
 use synod_storage::Piece;
 use synod_storage::state::Table;
-use synod_types::Feature;
+use synod_types::PastFeature;
 
 use super::controls::Controls;
 use super::suspects::Separation;
@@ -20,7 +20,7 @@ use crate::records::keys::{
 /// The order of the first message. Later messages have greater numbers, and messages at the front have smaller ones.
 pub(super) const MIDDLE: u64 = 1 << 63;
 
-// The released `Record` cannot grow, so these use kinds that the contents of a queue have no other use for.
+// PERSISTED: these reuse the numbers of records that the contents of a queue do not have otherwise.
 pub(super) const POSTPONED: Record = Record::Queue;
 pub(super) const RETRYING: Record = Record::Retired;
 pub(super) const LOCATOR: Record = Record::Delivered;
@@ -213,7 +213,8 @@ impl Stored {
     /// A new message. Stores a large value, until the message is [forgotten](Stored::remove_payload).
     pub(super) fn new(contents: &mut Context<'_>, value: Bytes, order: u64) -> Outcome<Self> {
         let message = Self::default().with_order(&contents.environment, order);
-        if value.len() <= INLINE_BYTES_MAX || !contents.environment.has(Feature::PayloadsOnDisk) {
+        if value.len() <= INLINE_BYTES_MAX || contents.environment.replays_before(PastFeature::PayloadsOnDisk)
+        {
             return Ok(Self { value, ..message });
         }
         contents.in_table(Table::Payloads).put(Record::Item, &order.to_be_bytes(), &value)?;
@@ -221,11 +222,10 @@ impl Stored {
     }
 
     pub(super) fn with_order(self, environment: &Environment<'_>, order: u64) -> Self {
-        if environment.has(Feature::MessageRecords) {
-            Self { long_order: 0, offset: order.wrapping_sub(MIDDLE).cast_signed(), ..self }
-        } else {
-            Self { long_order: order, ..self }
+        if environment.replays_before(PastFeature::MessageRecords) {
+            return Self { long_order: order, ..self };
         }
+        Self { long_order: 0, offset: order.wrapping_sub(MIDDLE).cast_signed(), ..self }
     }
 
     pub(super) const fn order(&self) -> u64 {
@@ -234,7 +234,7 @@ impl Stored {
 
     /// Records that the message enters another state now.
     pub(super) fn touch(&mut self, environment: &Environment<'_>) {
-        if environment.has(Feature::MessageRecords) {
+        if !environment.replays_before(PastFeature::MessageRecords) {
             self.changed_after_ms = environment.wall_ms().wrapping_sub(self.pushed_ms).cast_signed();
         }
     }
@@ -256,14 +256,14 @@ impl Stored {
         stored.map(Bytes::from_owner).ok_or_else(|| Failure::unreadable("value of a message"))
     }
 
-    /// The value of a message that is about to be delivered. Its payload is read only at earlier feature levels.
+    /// The value of a message that is about to be delivered. The result only refers to a payload.
     pub(super) fn to_deliver(&self, contents: &View<'_>) -> Outcome<Value> {
-        match self.payload.filter(|_| contents.environment.has(Feature::PayloadReferences)) {
-            Some(payload) => contents
+        match self.payload {
+            Some(payload) if !contents.environment.replays_before(PastFeature::PayloadReferences) => contents
                 .in_table(Table::Payloads)
                 .piece(Record::Item, &payload.to_be_bytes())
                 .map(Value::Stored),
-            None => self.value(contents).map(Value::Read),
+            _ => self.value(contents).map(Value::Read),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use synod_proto::queue::v1::event::{Event as EventKind, Returned};
 use synod_proto::queue::v1::{RejectRequest, RejectResponse};
-use synod_types::Feature;
+use synod_types::PastFeature;
 
 use super::checks;
 use super::delays::Delay;
@@ -48,7 +48,7 @@ impl Transition<'_, '_> {
         let delay = Delay { length_ms: request.delay_ms.unwrap_or(0), has_failed };
         let yields = request.excused
             && request.delay_ms == Some(0)
-            && self.context.environment.has(Feature::PostponeToEnd);
+            && !self.context.environment.replays_before(PastFeature::PostponeToEnd);
         self.count(End::Failed, if has_failed { count } else { 0 });
         for message in messages {
             let mut message = if yields { self.move_to_end(message)? } else { message };

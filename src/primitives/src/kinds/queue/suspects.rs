@@ -7,7 +7,7 @@
 //! Record in the contents: [`TRIALS`].
 
 use bytes::Bytes;
-use synod_types::Feature;
+use synod_types::PastFeature;
 
 use super::ids;
 use super::record::{
@@ -59,7 +59,7 @@ struct Held {
 
 /// Lets the timeouts of all running messages not count.
 pub(crate) fn excuse_running(context: &mut Context<'_>) -> Outcome<()> {
-    if !context.environment.has(Feature::RestoredDeliveries) {
+    if context.environment.replays_before(PastFeature::RestoredDeliveries) {
         return Ok(());
     }
     let mut transition = Transition::start(context)?;
@@ -94,7 +94,7 @@ impl Transition<'_, '_> {
     }
 
     pub(super) fn excuse_running(&mut self) {
-        if self.context.environment.has(Feature::RestoredDeliveries) {
+        if !self.context.environment.replays_before(PastFeature::RestoredDeliveries) {
             self.header.separation.get_or_insert_default().restored_before = self.receipts_end();
         }
     }
@@ -105,7 +105,7 @@ impl Transition<'_, '_> {
 
     /// Blames the timeout of a message that is no longer hidden.
     pub(super) fn judge(&mut self, mut message: Stored, receipt: u64) -> Outcome<Stored> {
-        if !self.context.environment.has(Feature::CrashBlame) {
+        if self.context.environment.replays_before(PastFeature::CrashBlame) {
             return Ok(message);
         }
         let ran_alone = message.blame.is_some_and(Blame::runs_alone);

@@ -6,7 +6,7 @@ use synod_proto::primitive::v1::event::Event as AnyEvent;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::queue::v1::event::{Cleared, DeadLettered, Delivered, Event as EventKind, Expired, GaveUp};
 use synod_proto::queue::v1::{Event, Message};
-use synod_types::{Feature, LogTime};
+use synod_types::{LogTime, PastFeature};
 
 use super::ids;
 use super::record::{Header, Stored};
@@ -140,8 +140,9 @@ impl<'c, 'a> Transition<'c, 'a> {
         self.context.view().within(self.header.contents)
     }
 
+    /// Whether messages get an ID, headers and times. False only in a replay.
     pub(super) fn has_records(&self) -> bool {
-        self.context.environment.has(Feature::MessageRecords)
+        !self.context.environment.replays_before(PastFeature::MessageRecords)
     }
 
     /// An error or the name of a worker, or nothing if the partition is full: its reserve is for the deliveries.
@@ -277,7 +278,8 @@ impl<'c, 'a> Transition<'c, 'a> {
     pub(super) fn deliver(&mut self, request: &Waiter) -> Outcome<(Vec<Message>, Payloads)> {
         let Waiter { count, visibility_ms, max_deliveries, back, .. } = *request;
         let (mut page, mut payloads, mut dead) = (Page::new(count), Payloads::default(), 0);
-        let (until, has_records) = (self.context.now().plus_ms(visibility_ms), self.has_records());
+        let until = self.context.now().plus_ms(visibility_ms);
+        let has_records = self.has_records();
         let taker = if has_records { failures::request_tag(&request.request_id) } else { 0 };
         // The work of earlier levels includes the read of one more message.
         while self.can_deliver()
@@ -303,7 +305,7 @@ impl<'c, 'a> Transition<'c, 'a> {
                 continue;
             }
             message.deliveries = message.deliveries.saturating_add(1);
-            if self.context.environment.has(Feature::PromptDeadLetters) {
+            if !self.context.environment.replays_before(PastFeature::PromptDeadLetters) {
                 message.max_deliveries = max_deliveries;
             }
             let value = value.at(&self.context.view(), page.items.len(), &mut payloads)?;

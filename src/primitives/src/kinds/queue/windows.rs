@@ -3,7 +3,6 @@
 use synod_proto::queue::v1::{
     AddWindowsRequest, AddWindowsResponse, DuplicateWindow, ListWindowsRequest, ListWindowsResponse,
 };
-use synod_types::Feature;
 
 use super::record::{Header, ID};
 use super::transition::Transition;
@@ -20,10 +19,6 @@ impl Execute for ListWindowsRequest {
     type Response = ListWindowsResponse;
 
     fn execute(&self, view: &View<'_>) -> Outcome<ListWindowsResponse> {
-        // An import at this level could not add them.
-        if !view.environment.has(Feature::WindowImport) {
-            return Ok(ListWindowsResponse::default());
-        }
         let (contents, mut windows) = (view.within(Header::read(view)?.contents), Vec::new());
         for (examined, pair) in contents.scan_from(ID, self.start.as_bytes()).enumerate() {
             let (id, stored) = pair?;

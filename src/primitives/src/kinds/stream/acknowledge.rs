@@ -7,7 +7,7 @@ use synod_proto::stream::v1::{
     AcknowledgeRequest, AcknowledgeResponse, Acknowledgment, ExtendRequest, ExtendResponse, RejectRequest,
     RejectResponse,
 };
-use synod_types::{Feature, LogTime};
+use synod_types::{LogTime, PastFeature};
 
 use super::record::{Consumer, Details, Pending, Receipt};
 use super::transition::Transition;
@@ -23,7 +23,7 @@ impl Apply for AcknowledgeRequest {
     /// Rejects with `NotFound` if the consumer does not exist.
     fn apply(self, context: &mut Context<'_>) -> Outcome<AcknowledgeResponse> {
         let mut receipts = self.receipts;
-        if !self.failed && context.environment.has(Feature::LargeCommands) {
+        if !self.failed && !context.environment.replays_before(PastFeature::LargeCommands) {
             // If the last one includes the others, the pending messages are searched only once.
             receipts.sort_by_cached_key(|receipt| {
                 Reverse(Receipt::decode(receipt).map(|receipt| receipt.sequence))
@@ -146,11 +146,13 @@ impl Transition<'_, '_> {
             pending.excused = pending.excused.saturating_add(1);
             if how.delay_ms == Some(0)
                 && consumer.can_park()
-                && self.context.environment.has(Feature::PostponeToEnd)
+                && !self.context.environment.replays_before(PastFeature::PostponeToEnd)
             {
                 return self.park(consumer, receipt, pending);
             }
-        } else if consumer.is_last(&pending) && self.context.environment.has(Feature::PromptDeadLetters) {
+        } else if consumer.is_last(&pending)
+            && !self.context.environment.replays_before(PastFeature::PromptDeadLetters)
+        {
             return self.fail(consumer, receipt, &pending, Cause::Rejected, &how.error);
         } else if let Some(details) = &mut pending.details {
             details.is_retrying = true;

@@ -6,7 +6,7 @@
 //! Records in the contents: `Delivered`, the pending messages by sequence number; `Removed` and `Retired`, the causes.
 
 use synod_proto::stream::v1::Acknowledgment;
-use synod_types::{Feature, LogTime};
+use synod_types::{LogTime, PastFeature};
 
 use super::record::{
     Consumer, Receipt, {self},
@@ -41,15 +41,11 @@ fn subkey(sequence: u64, consumer: u64) -> [u8; 16] {
 impl Transition<'_, '_> {
     /// Lets the removal of a message find its delivery.
     pub(super) fn track(&mut self, consumer: &Consumer, receipt: &Receipt) -> Outcome<()> {
-        if self.context.environment.has(Feature::TrackedDeliveries) {
-            let delivered =
-                Delivered { deadline_ms: receipt.deadline.get(), consumer: consumer.name.clone() };
-            self.contents().write(
-                Record::Delivered,
-                &subkey(receipt.sequence, consumer.number),
-                &delivered,
-            )?;
+        if self.context.environment.replays_before(PastFeature::TrackedDeliveries) {
+            return Ok(());
         }
+        let delivered = Delivered { deadline_ms: receipt.deadline.get(), consumer: consumer.name.clone() };
+        self.contents().write(Record::Delivered, &subkey(receipt.sequence, consumer.number), &delivered)?;
         Ok(())
     }
 
@@ -70,7 +66,7 @@ impl Transition<'_, '_> {
     /// Removes the pending messages of a deleted consumer, however many there are.
     pub(super) fn retire(&mut self, consumer: &Consumer) -> Outcome<()> {
         let number = consumer.number.to_be_bytes();
-        if !self.context.environment.has(Feature::TrackedDeliveries) {
+        if self.context.environment.replays_before(PastFeature::TrackedDeliveries) {
             self.contents().discard(Record::Holder, &number)?;
         } else if consumer.pending > 0 {
             self.contents().put(Record::Retired, &number, &[1])?;

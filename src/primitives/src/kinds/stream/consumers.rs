@@ -5,7 +5,7 @@ use synod_proto::stream::v1::{
     Acknowledgment, ConsumerOptions, CreateConsumerRequest, CreateConsumerResponse, DeleteConsumerRequest,
     DeleteConsumerResponse, Retention, Start,
 };
-use synod_types::{ErrorCode, Feature, LogTime};
+use synod_types::{ErrorCode, LogTime, PastFeature};
 
 use super::limits::{
     LONGEST_MS, or, {self},
@@ -226,7 +226,9 @@ impl Transition<'_, '_> {
     fn expiry_of(&self, consumer: &Consumer) -> Outcome<Option<LogTime>> {
         let Some(inactive_ms) = consumer.options.inactive_ms else { return Ok(None) };
         let unused = leases::end(&self.view(), LogTime(consumer.used_ms), inactive_ms)?;
-        if consumer.pending == 0 || !self.context.environment.has(Feature::ConsumerExpiryAfterDeliveries) {
+        if consumer.pending == 0
+            || self.context.environment.replays_before(PastFeature::ConsumerExpiryAfterDeliveries)
+        {
             return Ok(Some(unused));
         }
         let end = if consumer.parked > 0 {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use prost::Message as _;
 use synod_proto::stream::v1::event::{Delivered, Event as EventKind, Failed, GaveUp};
 use synod_proto::stream::v1::{Acknowledgment, Delivery};
-use synod_types::{Feature, LogTime};
+use synod_types::{LogTime, PastFeature};
 
 use super::envelope::{
     Envelope, {self},
@@ -188,7 +188,7 @@ impl Transition<'_, '_> {
             if !includes_earlier || receipt.sequence < first_stored {
                 self.delete_pending(consumer, &receipt)?;
                 self.count(consumer, End::Expired, 1);
-            } else if self.context.environment.has(Feature::TrackedDeliveries) {
+            } else if !self.context.environment.replays_before(PastFeature::TrackedDeliveries) {
                 consumer.keeps_removed = true;
                 self.untrack(consumer.number, receipt.sequence)?;
             }
@@ -216,7 +216,8 @@ impl Transition<'_, '_> {
             if pending.due(&self.view(), &receipt)? > now {
                 continue;
             }
-            let has_timed_out = pending.wait_ms > 0 && self.context.environment.has(Feature::CrashBlame);
+            let has_timed_out =
+                pending.wait_ms > 0 && !self.context.environment.replays_before(PastFeature::CrashBlame);
             let pending =
                 if has_timed_out { self.time_out(consumer, &receipt, pending)? } else { Some(pending) };
             let Some(pending) = pending else { continue };
@@ -258,7 +259,7 @@ impl Transition<'_, '_> {
             excused: before.excused.saturating_add(excused),
             blame,
             turn: 0,
-            details: environment.has(Feature::MessageRecords).then(|| Details {
+            details: (!environment.replays_before(PastFeature::MessageRecords)).then(|| Details {
                 since_ms: environment.now.get(),
                 taker: failures::request_tag(&request.request_id),
                 index: environment.index.get(),
@@ -312,8 +313,11 @@ impl Transition<'_, '_> {
         let (view, running) = (self.log_view(), self.running(consumer, request, &Pending::default()));
         if next <= self.header.last_sequence && capacity > 0 {
             // Envelopes are cheap, so the share of work is the only limit.
-            let examined_max =
-                if view.environment.has(Feature::PayloadReferences) { usize::MAX } else { EXAMINED_MAX };
+            let examined_max = if view.environment.replays_before(PastFeature::PayloadReferences) {
+                EXAMINED_MAX
+            } else {
+                usize::MAX
+            };
             for message in envelope::scan(&view, next).take(examined_max) {
                 let message = message?;
                 is_full = view.is_exhausted();
@@ -332,7 +336,7 @@ impl Transition<'_, '_> {
                 {
                     skipped.push(sequence);
                     next = sequence + 1;
-                    // Each one is released below.
+                    // Each one costs a call of `release` below.
                     is_full = examined_max > EXAMINED_MAX && skipped.len() == EXAMINED_MAX;
                     if is_full {
                         break;
@@ -435,12 +439,12 @@ impl Transition<'_, '_> {
         let next = if consumer.waiting > 0 { self.next_delivery(&consumer)? } else { None };
         let subkey = timer_of(DELIVERY, &consumer.name);
         consumer.delivery = self.reset_timer(consumer.delivery, next, &subkey)?;
-        if self.context.environment.has(Feature::PromptDeadLetters) {
+        if !self.context.environment.replays_before(PastFeature::PromptDeadLetters) {
             let next = self.next_check(&consumer)?.map(|(end, ..)| end);
             consumer.failure =
                 self.reset_timer(consumer.failure, next, &timer_of(FAILURE, &consumer.name))?;
         }
-        if self.context.environment.has(Feature::ConsumerExpiryAfterDeliveries) {
+        if !self.context.environment.replays_before(PastFeature::ConsumerExpiryAfterDeliveries) {
             self.advance_expiry(&mut consumer)?;
         }
         if let Some(interests) = &mut self.interests

@@ -6,7 +6,7 @@
 use prost::Message as _;
 use synod_proto::stream::v1::Message;
 use synod_storage::state::{Blob, KeyRange, Table};
-use synod_types::{Feature, LogTime};
+use synod_types::{LogTime, PastFeature};
 
 use super::record::{
     Stored, {self},
@@ -58,10 +58,10 @@ pub(super) struct Envelope {
 pub(super) fn subkey(contents: &View<'_>, sequence: u64, message: &Message) -> Vec<u8> {
     let mut subkey = Vec::with_capacity(NUMBERS_BYTES + message.subject.len());
     subkey.extend_from_slice(&sequence.to_be_bytes());
-    if contents.environment.has(Feature::UncountedEnvelopes) {
+    if !contents.environment.replays_before(PastFeature::UncountedEnvelopes) {
         subkey.push(UNCOUNTED);
     }
-    if contents.environment.has(Feature::PayloadReferences) {
+    if !contents.environment.replays_before(PastFeature::PayloadReferences) {
         let size = u32::try_from(record::size(message)).unwrap_or(u32::MAX);
         let log_offset_ms = contents.environment.now.get().wrapping_sub(message.time_ms).cast_signed();
         Suffix { subject: message.subject.clone(), size, time_ms: message.time_ms, log_offset_ms }
@@ -147,7 +147,8 @@ impl Envelope {
 
 /// Whether the subkeys of a table can have envelopes.
 const fn has_suffixes(table: &View<'_>) -> bool {
-    matches!(table.table, Table::Payloads) && table.environment.has(Feature::PayloadReferences)
+    matches!(table.table, Table::Payloads)
+        && !table.environment.replays_before(PastFeature::PayloadReferences)
 }
 
 /// The subkeys in a table from a sequence number on.

@@ -3,7 +3,7 @@
 //! A consumer with a maximum of deliveries or a trial has a timer that examines each delivery once, when its wait ends. At the first feature
 //! level, only the next fetch does that.
 
-use synod_types::{Feature, LogTime};
+use synod_types::{LogTime, PastFeature};
 
 use super::envelope;
 use super::record::{Consumer, Pending, Receipt};
@@ -100,7 +100,9 @@ pub(super) fn timer_fired(transition: &mut Transition<'_, '_>, name: &str, fired
         let Some((_, receipt, pending)) = due else { break };
         if !consumer.needs_verdict(&pending) {
             consumer.unchecked = [&receipt.place()[..], b"\0"].concat();
-        } else if pending.wait_ms > 0 && transition.context.environment.has(Feature::CrashBlame) {
+        } else if pending.wait_ms > 0
+            && !transition.context.environment.replays_before(PastFeature::CrashBlame)
+        {
             transition.time_out(&mut consumer, &receipt, pending)?;
             if transition.context.is_exhausted() {
                 break;

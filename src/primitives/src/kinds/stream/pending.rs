@@ -3,7 +3,7 @@
 use synod_proto::primitive::v1::MessageState;
 use synod_proto::stream::v1::{ListPendingRequest, ListPendingResponse, PendingMessage};
 use synod_storage::state::Blob;
-use synod_types::{Feature, LogTime};
+use synod_types::{LogTime, PastFeature};
 
 use super::record::{Consumer, Details, Header, Pending, Receipt};
 use super::transition::Transition;
@@ -97,7 +97,8 @@ impl Pending {
 impl Transition<'_, '_> {
     /// Whether to store details of this size. They never use the reserve, which a full partition needs for its deliveries.
     pub(super) fn has_space_for_details(&self, bytes: usize) -> bool {
-        self.context.environment.has(Feature::MessageRecords) && quota::has_space(&self.view(), bytes)
+        !self.context.environment.replays_before(PastFeature::MessageRecords)
+            && quota::has_space(&self.view(), bytes)
     }
 }
 

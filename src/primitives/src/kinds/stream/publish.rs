@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use synod_proto::stream::v1::event::{Appended, Event as EventKind};
 use synod_proto::stream::v1::{Message, NewMessage, PublishRequest, PublishResponse, Published};
-use synod_types::{ErrorCode, Feature, Limits};
+use synod_types::{ErrorCode, Limits, PastFeature};
 
 use super::transition::Transition;
 use super::{CHANGES, record, subject};
@@ -34,8 +34,9 @@ impl Apply for PublishRequest {
         for NewMessage { subject, headers, payload, message_id, expected_subject_sequence } in self.messages {
             let message = Message { subject, headers, payload, sequence: 0, time_ms };
             transition.check(limits, &message, &message_id)?;
-            let is_duplicate = transition.context.environment.has(Feature::RetriesWithoutConflict)
-                && transition.duplicate_of(&message_id)?.is_some();
+            let is_duplicate =
+                !transition.context.environment.replays_before(PastFeature::RetriesWithoutConflict)
+                    && transition.duplicate_of(&message_id)?.is_some();
             is_retry &= is_duplicate;
             if let Some(expected) = expected_subject_sequence.filter(|_| !is_duplicate) {
                 let last = record::last_of(&transition.log_view(), &message.subject)?;

@@ -8,7 +8,7 @@ use synod_proto::stream::v1::{
     ConsumerOptions, Message, {self as wire},
 };
 use synod_storage::state::{KeyRange, Table};
-use synod_types::{Feature, LogTime};
+use synod_types::{LogTime, PastFeature};
 
 use super::envelope;
 use crate::engine::context::{Outcome, View, decode};
@@ -290,14 +290,21 @@ pub(super) fn size(message: &Message) -> usize {
 
 /// The tables with the messages, the older ones first. The first feature level has only `Data`, and its messages stay there.
 pub(super) fn tables<'a>(contents: &View<'a>) -> impl DoubleEndedIterator<Item = View<'a>> + use<'a> {
-    let payloads =
-        contents.environment.has(Feature::PayloadsOnDisk).then(|| contents.in_table(Table::Payloads));
+    let payloads = if contents.environment.replays_before(PastFeature::PayloadsOnDisk) {
+        None
+    } else {
+        Some(contents.in_table(Table::Payloads))
+    };
     std::iter::once(contents.in_table(Table::Data)).chain(payloads)
 }
 
 /// The table of new messages.
 pub(super) const fn newest_table(contents: &View<'_>) -> Table {
-    if contents.environment.has(Feature::PayloadsOnDisk) { Table::Payloads } else { Table::Data }
+    if contents.environment.replays_before(PastFeature::PayloadsOnDisk) {
+        Table::Data
+    } else {
+        Table::Payloads
+    }
 }
 
 /// The table with the records of a stored message.

@@ -7,7 +7,7 @@ use synod_proto::primitive::v1::DeliveryFailure;
 use synod_proto::stream::v1::{
     Delivery, ListFailedRequest, ListFailedResponse, RedriveRequest, RedriveResponse,
 };
-use synod_types::{ErrorCode, Feature};
+use synod_types::{ErrorCode, PastFeature};
 
 use super::record::{Consumer, Details, Header, Pending, Receipt};
 use super::transition::Transition;
@@ -61,7 +61,7 @@ impl Transition<'_, '_> {
         cause: Cause,
         error: &str,
     ) -> Outcome<()> {
-        if !self.context.environment.has(Feature::RedriveOne) {
+        if self.context.environment.replays_before(PastFeature::RedriveOne) {
             return Ok(());
         }
         self.count(consumer, End::Dead, 1);
@@ -106,7 +106,7 @@ impl Apply for RedriveRequest {
         } else {
             let receipt = Receipt { deadline: transition.context.now(), sequence, deliveries: 0 };
             let mut pending = Pending::default();
-            if transition.context.environment.has(Feature::MessageRecords) {
+            if !transition.context.environment.replays_before(PastFeature::MessageRecords) {
                 let failed: Option<Failed> = transition.view().read(Record::Dead, &subkey, "failure")?;
                 let (error, since_ms) = (failed.unwrap_or_default().error, receipt.deadline.get());
                 pending.details = Some(Details { error, since_ms, ..Details::default() });

@@ -7,7 +7,7 @@
 //! If an acknowledgment includes earlier messages, it would end those that were passed. Such a consumer parks nothing.
 
 use synod_proto::stream::v1::Acknowledgment;
-use synod_types::{Feature, LogTime};
+use synod_types::{LogTime, PastFeature};
 
 use super::delivery::Deliveries;
 use super::record::{Consumer, Details, Header, Pending, Receipt};
@@ -25,7 +25,7 @@ const PARKED: u64 = 1 << 63;
 
 /// Lets the timeouts of all running messages not count.
 pub(crate) fn excuse_running(context: &mut Context<'_>) -> Outcome<()> {
-    if !context.environment.has(Feature::RestoredDeliveries) {
+    if context.environment.replays_before(PastFeature::RestoredDeliveries) {
         return Ok(());
     }
     let header = Header::read(&context.view())?;

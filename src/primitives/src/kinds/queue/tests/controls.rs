@@ -184,14 +184,3 @@ fn bug_windows_of_finished_jobs_move_to_another_queue() {
     new.machine.advance_ms(1);
     assert!(new.machine.is_empty());
 }
-
-#[test]
-fn bug_level_4_lists_no_windows_because_it_cannot_add_them() {
-    let mut queue = Queue::new();
-    queue.machine.level = synod_types::FeatureLevel(4);
-    queue.enqueue("finished", PushRequest::default());
-    queue.drain();
-    let listed: ListWindowsResponse =
-        queue.machine.query(queue.id, Query::QueueListWindows(Default::default())).unwrap();
-    assert_eq!(listed, ListWindowsResponse::default());
-}

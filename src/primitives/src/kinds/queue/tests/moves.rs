@@ -112,12 +112,6 @@ impl Sides for Partitions {
     async fn step(&self, side: Side, request: TransferRequest) -> Result<TransferResponse, Error> {
         let mut queues = self.0.lock().unwrap();
         let queue = &mut queues[usize::from(!side.is_source)];
-        // The leader checks this before the log.
-        let has_record =
-            matches!(&request.step, Some(Step::Add(add)) if add.value.as_ref().unwrap().record.is_some());
-        if has_record && queue.machine.level < FeatureLevel(4) {
-            return Err(Error::new(ErrorCode::NotSupported, "requires feature level 4"));
-        }
         Ok(queue.run(Operation::QueueTransfer(request)))
     }
 
@@ -127,21 +121,15 @@ impl Sides for Partitions {
 }
 
 #[test]
-fn move_to_level_3_drops_an_assigned_id_and_leaves_a_message_with_a_chosen_one() {
-    for (level, id, moves) in
-        [(4, "", true), (4, "a", true), (3, "", true), (3, "a", false), (3, "@a", false)]
-    {
-        let [mut source, mut destination] = queues();
-        destination.machine.level = FeatureLevel(level);
+fn move_to_another_partition_keeps_an_assigned_or_chosen_id() {
+    for id in ["", "a"] {
+        let [mut source, destination] = queues();
         let id = source.enqueue(id, PushRequest::default()).id;
         let (sides, request) = (Partitions(Mutex::new([source, destination])), MoveRequest::default());
         let result = pin!(transfer(&sides, 0, &request)).poll(&mut Context::from_waker(Waker::noop()));
-        assert_eq!(result.map(|result| result.is_ok()), Poll::Ready(moves));
+        assert_eq!(result.map(|result| result.is_ok()), Poll::Ready(true));
         let [mut source, mut destination] = sides.0.into_inner().unwrap();
-        assert_eq!(
-            (source.len(), destination.len()),
-            ([u64::from(!moves), 0, 0, 0, 0], [u64::from(moves), 0, 0, 0, 0])
-        );
-        assert_eq!(destination.get(&id).is_some(), level == 4);
+        assert_eq!((source.len(), destination.len()), ([0; 5], [1, 0, 0, 0, 0]));
+        assert!(destination.get(&id).is_some());
     }
 }
