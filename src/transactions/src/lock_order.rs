@@ -7,7 +7,7 @@ pub const LOCKS_MAX: usize = 64;
 
 /// Orders locks by partition, then by name, without duplicates. Of too many locks, it returns one more than the maximum.
 ///
-/// Released clients use this order, so it must never change.
+/// The clients of all versions must use the same order, so it must never change.
 pub fn ordered<T>(locks: impl IntoIterator<Item = T>, place: impl Fn(&T) -> (u32, &str)) -> Vec<T> {
     let mut ordered = BTreeMap::new();
     for lock in locks {

@@ -3,9 +3,8 @@
 
 use bytes::Bytes;
 use synod_proto::primitive::v1::transfer_request::{Add, Begin, End, Step, Take};
-use synod_proto::primitive::v1::{MoveRequest, TransferRequest, TransferResponse, Transferred};
-use synod_proto::queue::v1::MessageRecord;
-use synod_types::{Error, ErrorCode};
+use synod_proto::primitive::v1::{MoveRequest, TransferRequest, TransferResponse};
+use synod_types::Error;
 
 /// One of the two primitives of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,27 +51,11 @@ pub async fn transfer(
         sides.clean_up(DESTINATION, step(Step::End(End {}))).await;
         return Ok(None);
     };
-    let add = |value| step(Step::Add(Add { value: Some(value), to_front: request.to_front, source }));
-    let mut added = sides.step(DESTINATION, add(taken.clone())).await;
-    // During an upgrade, the destination can have a lower feature level.
-    if added.as_ref().is_err_and(|error| error.code() == ErrorCode::NotSupported)
-        && taken.record.as_ref().is_some_and(is_plain)
-    {
-        let was_ambiguous = added.as_ref().is_err_and(Error::may_have_happened);
-        let again = sides.step(DESTINATION, add(Transferred { record: None, ..taken.clone() })).await;
-        added = again.map_err(|error| if was_ambiguous { error.with_ambiguity(true) } else { error });
-    }
+    let add = step(Step::Add(Add { value: Some(taken.clone()), to_front: request.to_front, source }));
+    let added = sides.step(DESTINATION, add).await;
     let is_decided = !added.as_ref().is_err_and(Error::may_have_happened);
     if is_decided && sides.clean_up(SOURCE, step(Step::Resolve(added.is_ok()))).await {
         sides.clean_up(DESTINATION, step(Step::End(End {}))).await;
     }
     added.map(|_| Some(taken.value))
-}
-
-/// Whether the program that pushed a message has set neither an ID nor a header. Clients add `traceparent` by themselves.
-fn is_plain(record: &MessageRecord) -> bool {
-    let is_assigned =
-        |id: &str| id.split('-').map(|part| u64::from_str_radix(part, 16).is_ok()).eq([true; 4]);
-    record.id.strip_prefix('@').is_some_and(is_assigned)
-        && record.headers.iter().all(|header| header.name == "traceparent")
 }
