@@ -156,8 +156,9 @@ impl Catalog {
         let mut all: Vec<_> = self.timelines.iter().filter(|it| it.spans(time_ms)).collect();
         all.retain(|it| has_passed || it.silence_ms(time_ms) == 0);
         // Earlier releases have taken the later one.
-        let released = all.iter().rfind(|it| it.origin().is_none()).map_or(0, |it| it.id);
-        all.retain(|it| it.id >= released);
+        let last_without_origin = all.iter().rfind(|timeline| timeline.origin().is_none());
+        let first_id = last_without_origin.map_or(0, |timeline| timeline.id);
+        all.retain(|timeline| timeline.id >= first_id);
         let shortest_ms = all.iter().map(|it| it.silence_ms(time_ms)).min();
         all.retain(|it| Some(it.silence_ms(time_ms)) == shortest_ms);
         all

@@ -70,7 +70,7 @@ fn packs_are_uploaded_several_at_once() {
 }
 
 #[test]
-fn base_is_compressed_once_no_replica_can_return_to_an_earlier_release() {
+fn base_is_compressed_and_has_packs_even_before_the_level_is_raised() {
     let sizes = [FeatureLevel(2), FeatureLevel::LATEST].map(|level| {
         let (world, mut new) = (World::new(), bootstrap(0, 1, START_MS));
         new.configuration.feature_level = level;
@@ -82,7 +82,7 @@ fn base_is_compressed_once_no_replica_can_return_to_an_earlier_release() {
         assert_restores(&world, &leader);
         (fs::metadata(&world.files("bases")[0]).unwrap().len() / 100_000, world.files("packs").len())
     });
-    assert_eq!(sizes, [(5, 0), (0, 1)]);
+    assert_eq!(sizes, [(0, 1), (0, 1)]);
 }
 
 #[test]

@@ -183,11 +183,11 @@ fn full_store_keeps_no_part_of_an_object() {
 fn segments_pass_a_slow_base() {
     let world = World::new();
     let mut leader = world.leader();
-    let (release, released) = mpsc::channel::<()>();
-    let released = Mutex::new(released);
+    let (release, gate) = mpsc::channel::<()>();
+    let gate = Mutex::new(gate);
     world.store.set(move |name| {
         if name.contains("/bases/") {
-            let _ = lock(&released).recv();
+            let _ = lock(&gate).recv();
         }
         Ok(())
     });
@@ -292,7 +292,7 @@ fn lost_branch_of_a_recovery_is_never_mixed_in() {
     let mut survivor = initial_state(0, 1);
     execute(&mut survivor, increment());
     let before_ms = world.count(&mut lost, 5);
-    survivor.recover_as_single_member(&Member { id: 9, ..Member::default() }, Term(1)).unwrap();
+    survivor.recover_at(&Member { id: 9, ..Member::default() }, Term(1), 0).unwrap();
     world.pass(1_000);
     let mut survivor = world.node_with(survivor, 32 << 20, 0);
     survivor.upload();

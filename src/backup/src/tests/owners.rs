@@ -23,11 +23,11 @@ fn all_files(world: &World) -> Vec<PathBuf> {
 
 #[test]
 fn bug_other_group_neither_writes_nor_deletes_in_a_backup() {
-    for is_released in [false, true] {
+    for lacks_owner in [false, true] {
         let world = World::new();
         let mut owner = world.leader();
         world.count(&mut owner, 2);
-        if is_released {
+        if lacks_owner {
             fs::remove_dir_all(world.path("store/one/owners")).unwrap();
         }
         let before = all_files(&world);

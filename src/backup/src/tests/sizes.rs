@@ -66,10 +66,10 @@ fn segment_that_ends_before_the_checkpoint_does_not_get_its_sizes() {
 
 #[test]
 fn count_of_a_base_is_exact_within_its_budget_and_lower_beyond_it_or_after_damage() {
-    for level in [FeatureLevel(2), FeatureLevel::LATEST] {
-        let (world, mut new) = (World::new(), bootstrap(0, 1, START_MS));
-        new.configuration.feature_level = level;
-        let mut leader = world.node_with(state_of(&new), 1 << 20, 0);
+    for has_packs in [false, true] {
+        let world = World::new();
+        let mut leader = world.node_with(state_of(&bootstrap(0, 1, START_MS)), 1 << 20, 0);
+        leader.writer.has_packs = has_packs;
         for number in 0..6 {
             set(&leader, number, 400_000);
             leader.propose(message(number, 100_000)).result.unwrap();
@@ -86,7 +86,7 @@ fn count_of_a_base_is_exact_within_its_budget_and_lower_beyond_it_or_after_damag
             (1 << 20..state_bytes).contains(&part.state_bytes) && part.disk_bytes <= disk_bytes,
             "{part:?}"
         );
-        if level == FeatureLevel::LATEST {
+        if has_packs {
             assert!(
                 part.state_bytes > state_bytes / 10 * 9 && part.disk_bytes > disk_bytes / 10 * 9,
                 "{part:?}"

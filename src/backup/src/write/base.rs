@@ -37,6 +37,8 @@ pub(super) struct Upload {
     pub(super) bucket: Bucket,
     pub(super) folder: Folder,
     pub(super) timeline: u64,
+    /// Whether the base is compressed, and has its objects and messages in packs.
+    pub(super) has_packs: bool,
     /// The newest base. The retention keeps it and its packs.
     pub(super) previous: Option<Piece>,
     pub(super) unusable: BTreeSet<String>,
@@ -60,7 +62,7 @@ impl Upload {
         let mut expected_bytes = checkpoint.state.bytes() + checkpoint.state.disk_bytes();
         let (time_ms, name) =
             (checkpoint.header.time_ms, folder.object(&checkpoint.base(self.timeline)).name);
-        if checkpoint.has_packs {
+        if self.has_packs {
             let (stored, mut packs) = (self.stored()?, Vec::new());
             each_batch(&checkpoint, |batch| {
                 go_on()?;

@@ -3,7 +3,7 @@
 use prost::Message as _;
 use synod_replica::machine::Machine;
 use synod_storage::state::{StatePairs, StateSnapshot};
-use synod_types::{Feature, Result};
+use synod_types::Result;
 
 use super::queue;
 use crate::format::messages::{Header, Sizes, Step};
@@ -19,8 +19,6 @@ pub struct Checkpoint {
     pub(crate) partition: u32,
     pub(super) term: u64,
     pub(super) bootstrapped_ms: u64,
-    /// Whether every version that can run the partition reads packs.
-    pub(super) has_packs: bool,
     pub(super) state: Box<dyn StateSnapshot>,
 }
 
@@ -50,7 +48,6 @@ impl Checkpoint {
             partition,
             term: applied.term.get(),
             bootstrapped_ms: configuration.bootstrapped_at.get(),
-            has_packs: configuration.feature_level.has(Feature::SharedBases),
             state: store.snapshot(),
         }
     }

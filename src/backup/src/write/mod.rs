@@ -98,6 +98,8 @@ impl Uploader {
         let open = Box::new(move || Ok(store.clone()));
         let mut writer = Writer::new(settings, partition, shared.clone(), Box::new(source), open);
         writer.is_export = true;
+        // An export has no earlier base to share with, and its receiver accepts no packs.
+        writer.has_packs = false;
         spawn("backup export", move || {
             while own.next_round(EXPORT_INTERVAL).is_some() {
                 let problem =

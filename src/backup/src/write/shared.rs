@@ -55,7 +55,7 @@ pub(crate) struct Shared {
     dir: Option<PathBuf>,
 }
 
-/// These are the locks of the standard library, because the released `Uploader` is `UnwindSafe`.
+/// Locks a mutex, also after a panic of another thread.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -133,6 +133,8 @@ pub(crate) struct Writer {
     pub(crate) is_eager: bool,
     /// Whether the store keeps nothing.
     pub(super) is_export: bool,
+    /// Whether bases share their objects and messages in packs.
+    pub(crate) has_packs: bool,
 }
 
 impl Writer {
@@ -157,6 +159,7 @@ impl Writer {
             leading: Leading::default(),
             is_eager: false,
             is_export: false,
+            has_packs: true,
         }
     }
 
@@ -506,12 +509,11 @@ impl Writer {
             tail
         });
         checkpoint.header = Header { base: None, ..tail.head.clone() };
-        // The program that receives an export can be older.
-        checkpoint.has_packs &= !self.is_export;
         let upload = Upload {
             bucket: bucket.clone(),
             folder: self.folder.clone(),
             timeline: tail.timeline,
+            has_packs: self.has_packs,
             previous: self
                 .leading
                 .catalog
