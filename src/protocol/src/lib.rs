@@ -39,5 +39,3 @@ pub use kind::ProtocolKind;
 pub use membership::{Change, Membership, Swap};
 pub use message::{Message, MessageKind, StateCheck};
 pub use options::Options;
-/// The earlier name of [`primary_backup`].
-pub use primary_backup as log;

@@ -19,7 +19,7 @@ use crate::{HardState, Message, Output, Persist, Protocol as _, Token};
 pub(super) struct PendingReadies {
     readies: VecDeque<PendingReady>,
     /// Messages that can be sent now.
-    released: Vec<eraftpb::Message>,
+    sendable: Vec<eraftpb::Message>,
     /// The last hard state that the caller was asked to write.
     hard_state: HardState,
 }
@@ -50,19 +50,15 @@ impl PendingReadies {
 impl Raft {
     /// Processes the report that everything up to `token` is durable.
     pub(super) fn release(&mut self, token: Token) {
-        while let Some(ready) = self.pending.readies.front() {
-            if ready.writes && ready.number > token {
-                break;
-            }
-            let Some(ready) = self.pending.readies.pop_front() else {
-                break;
-            };
+        // A `Ready` without data waits only for those before it.
+        let is_durable = |ready: &mut PendingReady| !ready.writes || ready.number <= token;
+        while let Some(ready) = self.pending.readies.pop_front_if(is_durable) {
             self.durable_term = self.durable_term.max(ready.term);
             self.node.on_persist_ready(ready.number);
             if let Some(index) = ready.snapshot {
                 self.node.advance_apply_to(index.get());
             }
-            self.pending.released.extend(ready.messages);
+            self.pending.sendable.extend(ready.messages);
         }
         self.after_call();
     }
@@ -80,9 +76,13 @@ impl Raft {
     /// member.
     fn needed_from(&self) -> LogIndex {
         let raft = &self.node.raft;
-        let lacking =
-            raft.prs().iter().map(|(_, progress)| progress.matched).min().filter(|_| self.is_leader());
-        LogIndex(lacking.unwrap_or(u64::MAX).min(raft.raft_log.applied)).next()
+        let mut last_unneeded = raft.raft_log.applied;
+        if self.is_leader() {
+            for (_, progress) in raft.prs().iter() {
+                last_unneeded = last_unneeded.min(progress.matched);
+            }
+        }
+        LogIndex(last_unneeded).next()
     }
 
     /// Collects everything that the crate has ready.
@@ -98,12 +98,14 @@ impl Raft {
                 break;
             }
             self.take_ready(&mut output, &mut persist);
+            // Nothing new is durable, but a `Ready` without data need not wait for a report.
             self.release(0);
         }
-        for message in std::mem::take(&mut self.pending.released) {
+        for message in std::mem::take(&mut self.pending.sendable) {
             route(message, &mut output);
         }
-        if persist.token > 0 {
+        let has_write = persist.token > 0;
+        if has_write {
             let hard_state = self.node.store().hard_state();
             if hard_state != self.pending.hard_state {
                 self.pending.hard_state = hard_state;
@@ -123,13 +125,16 @@ impl Raft {
         output
     }
 
+    /// Splits the next `Ready` into what the caller can do now, what it must write, and what waits for that write.
     fn take_ready(&mut self, output: &mut Output, persist: &mut Persist) {
         let mut ready = self.node.ready();
         // The only voter wins its election before the term is durable. After a crash, it could lead in that term again,
         // with other entries than those that a learner has received.
-        let mut of_leader = ready.take_messages();
+        let mut leader_messages = ready.take_messages();
         if self.durable_term >= self.term() {
-            of_leader.drain(..).for_each(|message| route(message, output));
+            for message in leader_messages.drain(..) {
+                route(message, output);
+            }
         }
         for state in ready.take_read_states() {
             if let Ok(round) = <[u8; 8]>::try_from(state.request_ctx.as_slice()) {
@@ -162,6 +167,7 @@ impl Raft {
         }
         output.committed.extend(ready.take_committed_entries().into_iter().map(log::entry_from_raft));
         let mut messages = ready.take_persisted_messages();
+        // A heartbeat response confirms only the term. If it waited, a slow disk would cost the leader its lease.
         if self.durable_term == self.term() {
             messages.retain(|message| {
                 let must_wait = message.msg_type != MessageType::MsgHeartbeatResponse;
@@ -171,7 +177,7 @@ impl Raft {
                 must_wait
             });
         }
-        messages.append(&mut of_leader);
+        messages.append(&mut leader_messages);
         self.pending.readies.push_back(PendingReady {
             number,
             writes,
