@@ -125,18 +125,6 @@ impl Participant {
         Identity::create(config, log.with_prefix("identity")?)
     }
 
-    /// Deprecated: calls [`Participant::create`] and [`Participant::open`]. Use these separately instead.
-    ///
-    /// After the loss of its data, the participant does not vote if it reaches a member that has met it before. If it reaches a
-    /// majority without such a member, the loss looks like a first start, and a slot can get two values.
-    ///
-    /// # Errors
-    /// As for these calls.
-    pub fn start(config: Config, listener: TcpListener, log: impl PrefixedLog + 'static) -> io::Result<Self> {
-        Self::create(&config, &log)?;
-        Self::open(config, listener, log)
-    }
-
     /// Starts the participant that the log belongs to. It does not wait for the other members.
     ///
     /// It uses the prefixes `identity`, `ids`, `chosen` and `acceptor-*` of the log.

@@ -46,7 +46,7 @@ impl Host {
 
     /// Starts or restarts the participant.
     pub(super) fn start(&mut self) {
-        self.start_with(Participant::start).unwrap();
+        self.start_with(create_and_open).unwrap();
     }
 
     pub(super) fn start_with(
@@ -82,4 +82,15 @@ impl Host {
     pub(super) fn reports_data_loss(&self) -> bool {
         self.participant().problems().list().iter().any(|problem| problem.starts_with("voting: "))
     }
+}
+
+/// Starts a participant, also on an empty log. A program must not do that at each start: a loss of the log would look like a
+/// first start.
+pub(super) fn create_and_open(
+    config: Config,
+    listener: TcpListener,
+    log: impl crate::PrefixedLog + 'static,
+) -> io::Result<Participant> {
+    Participant::create(&config, &log)?;
+    Participant::open(config, listener, log)
 }

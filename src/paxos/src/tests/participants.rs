@@ -6,6 +6,7 @@ use std::net::TcpListener;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use super::hosts::create_and_open;
 use super::rpc::{Ca, TIMEOUT, eventually, listen};
 use crate::{
     Config, Error, FileLog, Log as _, Member, Membership, MemoryLog, Observation, Participant,
@@ -35,7 +36,7 @@ impl Servers {
     fn start(&mut self, server: usize) -> Participant {
         let config = Config::new(server as u64, self.members[..3].to_vec(), self.security.clone()).unwrap();
         let listener = self.listeners.remove(&server).unwrap_or_else(|| listen().0);
-        Participant::start(config, listener, self.logs[server].clone()).unwrap()
+        create_and_open(config, listener, self.logs[server].clone()).unwrap()
     }
 
     fn remote(&self, security: Security) -> Remote {
@@ -102,7 +103,7 @@ fn submission_that_all_participants_append_at_once_is_observed_once() {
 fn largest_value_is_appended_and_streamed() {
     let (listener, address) = listen();
     let config = Config::new(1, [Member::new(1, &address)], Security::plain_text()).unwrap();
-    let _participant = Participant::start(config, listener, MemoryLog::default()).unwrap();
+    let _participant = create_and_open(config, listener, MemoryLog::default()).unwrap();
     let mut remote = Remote::new(&[address], Security::plain_text()).unwrap();
     assert!(matches!(Submission::new(vec![1; RPC_VALUE_BYTES_MAX + 1]), Err(Error::TooLarge(_))));
     let value = vec![1; RPC_VALUE_BYTES_MAX];
@@ -117,7 +118,7 @@ fn acknowledged_value_is_observed_although_only_one_running_member_has_voted() {
     // Another server number rejects all calls on the port of the third member.
     let config = Config::new(9, servers.members.clone(), Security::plain_text()).unwrap();
     let third_port = servers.listeners[&2].try_clone().unwrap();
-    let stand_in = Participant::start(config, third_port, MemoryLog::default()).unwrap();
+    let stand_in = create_and_open(config, third_port, MemoryLog::default()).unwrap();
     let (first, second) = (servers.start(0), servers.start(1));
     first.append(&submission("blue"), TIMEOUT).unwrap();
     drop((first, stand_in, second));
@@ -170,7 +171,7 @@ fn reconfiguration_to_wrong_addresses_changes_nothing() {
     let participants = [0, 1, 2].map(|server| servers.start(server));
     let (listener, foreign) = listen();
     let config = Config::new(8, [Member::new(8, &foreign)], Security::plain_text()).unwrap();
-    let _foreign = Participant::start(config, listener, MemoryLog::default()).unwrap();
+    let _foreign = create_and_open(config, listener, MemoryLog::default()).unwrap();
     for (member, cause) in [
         (Member::new(9, &servers.members[1].address), "this is server 1, not 9"),
         (Member::new(8, foreign), "other initial members"),
@@ -211,7 +212,7 @@ fn stored_log_opens_only_with_its_server_number_and_initial_members() {
     let ((listener, address), (_other_listener, other)) = (listen(), listen());
     let start = |server, address: &str| {
         let config = Config::new(server, [Member::new(1, address)], Security::plain_text()).unwrap();
-        Participant::start(config, listener.try_clone().unwrap(), FileLog::open(&directory).unwrap())
+        create_and_open(config, listener.try_clone().unwrap(), FileLog::open(&directory).unwrap())
     };
     start(1, &address).unwrap().append(&submission("blue"), TIMEOUT).unwrap();
     for (server, address, field) in [(2, &address, "invalid server"), (1, &other, "invalid initial_members")]
