@@ -17,7 +17,7 @@
 //! - One task owns one replica's core, and its queues are bounded. The task runs on the network thread: an uncontended
 //!   write passes from the socket through the core to the other members without waking a thread, which would cost more
 //!   than the work itself. A slow step delays the whole node, so no step can block.
-//! - [Another runtime](Node::start_with_connections_on) can serve clients and gateways. They reach a replica only through its
+//! - [Another runtime](Hosting::connections) can serve clients and gateways. They reach a replica only through its
 //!   queue, so they must not rely on sharing its thread.
 //! - A third runtime can run the replicas, if there are many.
 //! - The network never waits for the disk, and the disk never waits for the network.

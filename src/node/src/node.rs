@@ -135,15 +135,6 @@ impl Node {
         Self::start_with(config, Hosting::default()).await
     }
 
-    /// As [`Node::start`], but another runtime serves the port for clients and the gateways, with their TLS. The replicas and
-    /// the connections between nodes stay on the current runtime. Both runtimes must run until the node has stopped.
-    ///
-    /// # Errors
-    /// As [`Node::start`].
-    pub async fn start_with_connections_on(config: Config, connections: Handle) -> Result<Self, StartError> {
-        Self::start_with(config, Hosting { connections: Some(connections), ..Hosting::default() }).await
-    }
-
     /// The bound address for clients.
     pub const fn client_address(&self) -> SocketAddr {
         self.client_address
@@ -224,10 +215,7 @@ impl Node {
             tracing::warn!("timeout while handing over leadership");
         }
     }
-}
 
-/// Internal methods.
-impl Node {
     /// As [`Node::start`], with other runtimes or in a set. All runtimes must run until the node has stopped.
     ///
     /// # Errors

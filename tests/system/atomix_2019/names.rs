@@ -28,7 +28,7 @@ async fn types_with_the_same_name_keep_their_own_data() {
     let synod = Synod::start(3, 1).await;
     let channels = synod.partitions().await;
     let of = |key| channels[partition_of(key, 3)].clone();
-    // The releases store a primitive under its name, as Synod clients do.
+    // Stored data can have a primitive under its name, as Synod clients do.
     let group = synod.dev.client().await.default_group().await.unwrap();
     group.set("old").add("foo").await.unwrap();
 

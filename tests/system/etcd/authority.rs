@@ -1,4 +1,4 @@
-//! The header `:authority`, which some released clients fill with other things than a host and a port.
+//! The header `:authority`, which some clients fill with other things than a host and a port.
 
 use synod_proto::etcd::etcdserverpb::RangeRequest;
 use synod_proto::etcd::etcdserverpb::kv_client::KvClient;

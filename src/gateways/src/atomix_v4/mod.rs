@@ -62,7 +62,6 @@ use self::runtime::Stores;
 use crate::atomix::names::Names;
 
 pub use self::health::serve as serve_health;
-pub use self::source::is_from_group;
 
 /// Maximum size of a request, as in Atomix.
 const REQUEST_BYTES_MAX: usize = 4 << 20;

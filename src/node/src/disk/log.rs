@@ -119,10 +119,7 @@ impl LogWriter {
         }
         Ok(())
     }
-}
 
-/// Internal methods.
-impl LogWriter {
     /// The log, for a journal.
     pub const fn wal_mut(&mut self) -> &mut Wal {
         &mut self.wal

@@ -157,10 +157,7 @@ impl Primitives {
     pub fn buffers(&self) -> Buffers {
         self.0.buffers.clone()
     }
-}
 
-/// Internal methods.
-impl Primitives {
     /// Whether the node has begun to shut down. It still executes writes, until the tasks of
     /// [`Primitives::spawn_before_stop`] have ended.
     pub fn is_draining(&self) -> bool {
@@ -388,10 +385,7 @@ impl Primitive {
             applied_index: status.applied.get(),
         })
     }
-}
 
-/// Internal methods.
-impl Primitive {
     /// As [`Primitives::is_draining`].
     pub fn is_draining(&self) -> bool {
         self.0.client.host().drain.admit_receive().is_err()

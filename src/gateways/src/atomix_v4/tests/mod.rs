@@ -19,8 +19,6 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status, Streaming};
 
-use super::is_from_group;
-
 /// A gateway and a group with three partitions.
 struct Server {
     group: Group,
@@ -136,6 +134,9 @@ async fn gateway_of_a_group_and_application_is_recognized() {
     let server = Server::start().await;
     let create = CreateRequest { id: id("tags"), tags: Vec::new() };
     let response = SetClient::new(server.connect()).create(create).await.unwrap();
+    let is_from_group = |metadata: &MetadataMap, group: &synod_client::Group| {
+        synod_proto::atomix_source::matches(metadata, group.name(), group.application())
+    };
     assert!(is_from_group(response.metadata(), &server.group));
     let other = server.group.with_application("other").unwrap();
     assert!(!is_from_group(response.metadata(), &other));

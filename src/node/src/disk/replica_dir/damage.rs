@@ -41,7 +41,7 @@ impl ReplicaDir {
 
     /// A damaged file of the state that anything has read. Its values are repaired from the other members, or by
     /// [`ReplicaDir::open`] unless all snapshots refer to it.
-    pub fn chunk_damage(&self) -> Option<Fault> {
+    pub(crate) fn chunk_damage(&self) -> Option<Fault> {
         self.chunks.damage()
     }
 
@@ -56,7 +56,7 @@ impl ReplicaDir {
         findings.is_log_damaged || !findings.snapshots.is_empty()
     }
 
-    /// Reads all files of the state. [`ReplicaDir::chunk_damage`] returns the result.
+    /// Reads all files of the state. `chunk_damage` returns the result.
     pub fn check_chunks(&self, pause: &mut dyn FnMut(u64)) {
         self.check_chunks_from(0, pause);
     }
@@ -166,10 +166,7 @@ impl ReplicaDir {
         identity.write(&*self.disk, &self.path).ok()?;
         Some(identity)
     }
-}
 
-/// Internal methods.
-impl ReplicaDir {
     /// Whether [`ReplicaDir::open`] might rebuild a file of these pieces, because a snapshot does not refer to it.
     pub fn can_rebuild(&self, pieces: &[Piece]) -> bool {
         let untried = &self.chunks.damaged_files() - &self.findings.lock().unrebuilt;

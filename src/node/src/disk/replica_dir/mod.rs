@@ -206,13 +206,7 @@ impl ReplicaDir {
         }
     }
 
-    /// Keeps large values of the state on the disk instead of in memory. That is the default.
-    #[must_use]
-    pub fn with_chunks_on_disk(self) -> Self {
-        self.with_file_thresholds(FileThresholds::default())
-    }
-
-    /// As [`ReplicaDir::with_chunks_on_disk`], from other sizes on.
+    /// Sets the sizes from which values of the state are on the disk instead of in memory.
     #[must_use]
     pub fn with_file_thresholds(self, thresholds: FileThresholds) -> Self {
         let chunks = ChunkDir::new(self.disk.clone(), self.path.join(CHUNKS), thresholds);

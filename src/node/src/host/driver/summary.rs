@@ -139,3 +139,24 @@ pub(crate) fn with_current_role(member: Member, membership: &synod_protocol::Mem
     let role = if is_learner { MemberRole::Learner } else { MemberRole::Voter };
     Member { role: role.into(), ..member }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leader_serves_the_clients_of_a_follower_until_the_level_is_raised() {
+        let leader = Member { id: 1, client_address: "leader:5678".to_owned(), ..Member::default() };
+        let leadership = Leadership { role: Role::Follower, term: Term(1), leader: Some(MemberId(1)) };
+        let mut summary =
+            Summary { leadership, members: vec![leader], awaits_raise: true, ..Summary::default() };
+        assert_eq!(summary.substitute(), Some("leader:5678"));
+
+        summary.leadership.role = Role::Leader;
+        assert_eq!(summary.substitute(), None, "a leader raises the level itself");
+
+        summary.leadership.role = Role::Follower;
+        summary.awaits_raise = false;
+        assert_eq!(summary.substitute(), None);
+    }
+}

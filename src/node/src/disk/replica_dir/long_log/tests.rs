@@ -246,9 +246,14 @@ fn replayed_entries_count_toward_the_next_snapshot_and_stay_in_the_log() {
 fn full_disk_ends_the_loading_of_objects_instead_of_filling_the_memory() {
     let disk = SimDisk::new(7);
     replica(&disk);
-    let dir = replica_dir(&disk, BYTES_MAX).with_chunks_on_disk();
+    let dir = replica_dir(&disk, BYTES_MAX);
     let newest = || dir.snapshots().unwrap().newest().unwrap().reader.unwrap();
-    let (mut store, history) = dir.load_state(&newest()).unwrap();
+    // A state without files has its objects in the snapshot itself, as in those of feature level 1.
+    let bootstrapped = newest();
+    let mut in_memory = synod_storage::state::MemoryStore::default();
+    let loaded = dir
+        .load_with(&bootstrapped, |section| bootstrapped.load(&mut in_memory, section).map(|()| in_memory));
+    let (mut store, history) = loaded.unwrap();
     for key in 0..20 {
         store.put(Table::Chunks, &[key], &vec![1; 1 << 20]).unwrap();
     }
@@ -272,7 +277,7 @@ fn full_disk_during_a_replay_is_not_reported_as_damage() {
     for first in (2 + ENTRIES..).step_by(2).take(80) {
         append(&disk, &identity, first..first + 2, chunk);
     }
-    let dir = replica_dir(&disk, BYTES_MAX).with_chunks_on_disk();
+    let dir = replica_dir(&disk, BYTES_MAX);
     disk.set_capacity_bytes(Some(disk.used_bytes() + (2 << 20)));
     let error = Error::from(restart(&dir, &identity, 1).map(drop).unwrap_err());
     assert_eq!(error.code(), ErrorCode::ResourceExhausted, "{error}");

@@ -19,7 +19,7 @@ impl ReplicaDir {
     ///
     /// # Errors
     /// If the member was removed, its files are damaged, or the disk fails. The replica is the old member then, or
-    /// [`ReplicaDir::finish_recovery`] completes the recovery.
+    /// `finish_recovery` completes the recovery.
     pub fn become_only_member(
         &self,
         identity: &Identity,
@@ -65,7 +65,7 @@ impl ReplicaDir {
     ///
     /// # Errors
     /// If the disk fails. The call can be repeated.
-    pub fn finish_recovery(
+    pub(crate) fn finish_recovery(
         &self,
         identity: &Identity,
         random: &mut dyn Random,
