@@ -31,6 +31,7 @@ type Config struct {
 	ListenPeerUrls, AdvertisePeerUrls     []url.URL
 	ListenClientUrls, AdvertiseClientUrls []url.URL
 	UnsafeNoFsync                         bool
+	QuotaBackendBytes                     int64
 	ZapLoggerBuilder                      any
 }
 
