@@ -9,7 +9,7 @@ use std::time::Duration;
 use synod_protocol::{Progress, Protocol, Role, Status};
 use synod_types::{Error, ErrorCode, MemberId, Monotonic};
 
-use super::{CAUGHT_UP_ENTRIES, Fitness, Unfit, all_report_space};
+use super::{CAUGHT_UP_ENTRIES, Fitness, Unfit};
 use crate::event::Options;
 use crate::machine::Machine;
 
@@ -144,7 +144,6 @@ impl Fitness {
 
     fn would_others_accept_writes(&self, machine: &Machine) -> bool {
         let voters = &machine.members().membership().voters;
-        all_report_space(machine)
-            && 2 * voters.iter().filter(|it| self.of(**it).is_volume_full).count() < voters.len()
+        2 * voters.iter().filter(|it| self.of(**it).is_volume_full).count() < voters.len()
     }
 }

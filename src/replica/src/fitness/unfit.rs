@@ -49,7 +49,7 @@ impl Unfit {
     }
 
     /// Whether its disk is the cause. The other causes end by themselves, or with a fault elsewhere.
-    pub const fn is_of_disk(self) -> bool {
+    pub(super) const fn is_of_disk(self) -> bool {
         matches!(self, Self::HangingDisk | Self::FullVolume | Self::SlowDisk)
     }
 

@@ -210,7 +210,7 @@ impl Machine {
             }
             (Some(Body::BeginEpoch(begin)), _) => Ok(self.begin_epoch(begin)?),
             (None, _) => {
-                return Err(Fault::new("a proposal was not decoded".to_owned()));
+                return Err(Fault::new("a proposal was not decoded"));
             }
         };
         let result = result.map(|()| Bytes::new());

@@ -57,7 +57,7 @@ fn number<const N: usize>(store: &dyn StateRead, key: &[u8]) -> Result<Option<[u
 }
 
 fn unreadable() -> Fault {
-    Fault::new("cannot read a stored session: unknown format or corrupt data".to_owned())
+    Fault::new("cannot read a stored session: unknown format or corrupt data")
 }
 
 /// The open session with this name.

@@ -72,6 +72,10 @@ const SHARED_KEY_BYTES_MIN: usize = 16;
 /// What refers to payloads: the result of a request in a session, or with session 0 the event at a position.
 type Referrer = (SessionId, u64);
 
+fn event_at(position: Position) -> Referrer {
+    (SessionId::default(), position.get())
+}
+
 /// A change and its position in the history.
 #[derive(Clone, Debug)]
 pub struct Recorded {
@@ -104,27 +108,7 @@ impl Recorded {
             primitive: primitive.get(),
             event: Some(event),
         };
-        let event_bytes = event.encoded_len();
-        let bytes = key.len() + event_bytes;
-        let (content, key_at) = if bytes <= SMALL_BYTES {
-            if block.capacity() < bytes {
-                *block = BytesMut::with_capacity(BLOCK_BYTES);
-            }
-            // Encoding is fastest into a slice, which cannot grow.
-            block.resize(event_bytes, 0);
-            let mut rest: &mut [u8] = block;
-            event.encode_raw(&mut rest);
-            let key_at = find_key(block, &key);
-            if key_at.is_none() {
-                block.extend_from_slice(&key);
-            }
-            (block.split().freeze(), key_at)
-        } else {
-            let mut content = Vec::with_capacity(bytes);
-            event.encode_raw(&mut content);
-            content.extend_from_slice(&key);
-            (Bytes::from(content), None)
-        };
+        let (content, key_at) = encode(&event, &key, block);
         let references = references.map(Box::new);
         Self { position, primitive, time, key_bytes: key.len() as u32, key_at, content, references }
     }
@@ -171,6 +155,30 @@ impl Recorded {
         let payloads = self.references.as_deref().map_or(0, References::bytes);
         u64::from(self.key_bytes) + self.event_bytes() as u64 + payloads + OVERHEAD_BYTES
     }
+}
+
+/// The content of a [`Recorded`], and where its event contains the key. A small content is a part of `block`.
+fn encode(event: &wire::Event, key: &[u8], block: &mut BytesMut) -> (Bytes, Option<u8>) {
+    let event_bytes = event.encoded_len();
+    let bytes = key.len() + event_bytes;
+    if bytes > SMALL_BYTES {
+        let mut content = Vec::with_capacity(bytes);
+        event.encode_raw(&mut content);
+        content.extend_from_slice(key);
+        return (Bytes::from(content), None);
+    }
+    if block.capacity() < bytes {
+        *block = BytesMut::with_capacity(BLOCK_BYTES);
+    }
+    // Encoding is fastest into a slice, which cannot grow.
+    block.resize(event_bytes, 0);
+    let mut rest: &mut [u8] = block;
+    event.encode_raw(&mut rest);
+    let key_at = find_key(block, key);
+    if key_at.is_none() {
+        block.extend_from_slice(key);
+    }
+    (block.split().freeze(), key_at)
 }
 
 /// Finds the key in an encoded event that has it as its first field, like the event of a map.
@@ -263,13 +271,13 @@ impl History {
 
     /// Forgets all changes, and continues after `last`.
     pub(super) fn restart(&mut self, last: Position) {
+        // Stored results outlive the events, and still need their payloads.
         let of_results = self.references.iter().filter(|((session, _), _)| *session != SessionId::default());
-        *self = Self {
-            references: of_results.map(|(key, it)| (*key, it.clone())).collect(),
-            ..Self::after(last)
-        };
+        let references = of_results.map(|(referrer, references)| (*referrer, references.clone())).collect();
+        *self = Self { references, ..Self::after(last) };
     }
 
+    /// Adds the next change. `references` are the payloads that its event lacks.
     pub(super) fn push(
         &mut self,
         position: Position,
@@ -277,7 +285,9 @@ impl History {
         change: Change,
         references: Option<References>,
     ) {
-        self.references.extend(references.clone().map(|it| ((SessionId::default(), position.get()), it)));
+        if let Some(references) = &references {
+            self.references.insert(event_at(position), references.clone());
+        }
         let recorded = Recorded::new(position, time, change, references, &mut self.block);
         self.append(recorded);
     }
@@ -292,8 +302,8 @@ impl History {
     /// stays.
     pub(super) fn trim(&mut self, limits: &Limits, now: LogTime, neighbors: Neighbors) {
         let bytes_max = limits.history_bytes.min((limits.state_bytes / STATE_SHARE).max(RECENT_BYTES));
-        let [bytes_max, recent_bytes] =
-            [bytes_max, RECENT_BYTES].map(|it| neighbors.share(it, SHARE_BYTES_MIN));
+        let bytes_max = neighbors.share(bytes_max, SHARE_BYTES_MIN);
+        let recent_bytes = neighbors.share(RECENT_BYTES, SHARE_BYTES_MIN);
         while self.changes.len() as u64 > limits.history_changes || self.bytes > bytes_max {
             if !self.drop_oldest() {
                 return;
@@ -322,7 +332,7 @@ impl History {
             self.bytes -= oldest.bytes();
             self.dropped.add(oldest.primitive, oldest.position);
             if oldest.references.is_some() {
-                self.references.remove(&(SessionId::default(), oldest.position.get()));
+                self.references.remove(&event_at(oldest.position));
             }
         }
         true
@@ -337,6 +347,7 @@ impl History {
         })
     }
 
+    /// The changes that a snapshot contains.
     fn recent(&self) -> impl Iterator<Item = &Recorded> {
         let mut excess = self.bytes.saturating_sub(RECENT_BYTES);
         self.changes.iter().skip_while(move |recorded| {
@@ -351,14 +362,14 @@ impl History {
     /// # Errors
     /// [`Fault`] if the record cannot be read or does not follow the previous one.
     pub fn restore(&mut self, value: &[u8]) -> Result<(), Fault> {
-        let unreadable =
-            || Fault::new("cannot read a stored change: unknown format or corrupt data".to_owned());
+        let unreadable = || Fault::new("cannot read a stored change: unknown format or corrupt data");
         let Some((&FORMAT, rest)) = value.split_first() else { return Err(unreadable()) };
         let (length, content) = rest.split_first_chunk::<4>().ok_or_else(unreadable)?;
         let key_bytes = u32::from_le_bytes(*length);
         let (key, encoded) = content.split_at_checked(key_bytes as usize).ok_or_else(unreadable)?;
         let event = wire::Event::decode(encoded).map_err(|_| unreadable())?;
-        let (position, primitive) = (Position(event.position), PrimitiveId(event.primitive));
+        let position = Position(event.position);
+        let primitive = PrimitiveId(event.primitive);
         if event.event.is_none() || (!self.changes.is_empty() && position != self.last.next()) {
             return Err(unreadable());
         }
@@ -366,7 +377,8 @@ impl History {
             *self.dropped = Dropped::unknown_through(position.previous());
         }
         // Restored changes are the newest of their time, and the first to go when there are enough new ones.
-        let (time, content) = (LogTime::default(), Bytes::from([encoded, key].concat()));
+        let time = LogTime::default();
+        let content = Bytes::from([encoded, key].concat());
         self.append(Recorded {
             position,
             primitive,
@@ -378,10 +390,7 @@ impl History {
         });
         Ok(())
     }
-}
 
-/// Internal methods.
-impl History {
     /// Whether the history still contains every change of one primitive after `position`.
     pub fn is_complete_for(&self, primitive: PrimitiveId, position: Position) -> bool {
         self.reaches_back_to(position) || position >= self.dropped.last_of(primitive)
@@ -391,7 +400,7 @@ impl History {
     pub fn dropped_records(&self) -> impl Iterator<Item = (Vec<u8>, [u8; 8])> + use<> {
         let first = self.recent().next().map_or(Position(u64::MAX), |first| first.position);
         let mut dropped = Dropped::clone(&self.dropped);
-        for omitted in self.changes.iter().take_while(|it| it.position < first) {
+        for omitted in self.changes.iter().take_while(|recorded| recorded.position < first) {
             dropped.add(omitted.primitive, omitted.position);
         }
         dropped.into_records()
@@ -402,8 +411,7 @@ impl History {
     /// # Errors
     /// [`Fault`] if the record cannot be read.
     pub fn restore_dropped(&mut self, key: &[u8], value: &[u8]) -> Result<(), Fault> {
-        let unreadable =
-            || Fault::new("cannot read a dropped change: unknown format or corrupt data".to_owned());
+        let unreadable = || Fault::new("cannot read a dropped change: unknown format or corrupt data");
         self.dropped.restore(key, value).ok_or_else(unreadable)
     }
 
@@ -411,7 +419,8 @@ impl History {
     pub fn payload_records(&self) -> impl Iterator<Item = Result<([u8; 16], Vec<u8>), Fault>> + '_ {
         let first = self.recent().next().map_or(u64::MAX, |first| first.position.get());
         self.references.range((SessionId::default(), first)..).map(|((session, number), references)| {
-            Ok(((u128::from(session.get()) << 64 | u128::from(*number)).to_be_bytes(), references.encode()?))
+            let key = u128::from(session.get()) << 64 | u128::from(*number);
+            Ok((key.to_be_bytes(), references.encode()?))
         })
     }
 
@@ -420,20 +429,26 @@ impl History {
     /// # Errors
     /// [`Fault`] if the record cannot be read, or its change is missing.
     pub fn restore_payloads(&mut self, key: &[u8], value: &[u8]) -> Result<(), Fault> {
-        let unreadable =
-            || Fault::new("cannot read stored payloads: unknown format or corrupt data".to_owned());
+        let unreadable = || Fault::new("cannot read stored payloads: unknown format or corrupt data");
         let ([session, number], []) = key.as_chunks::<8>() else { return Err(unreadable()) };
-        let (session, number) = (SessionId(u64::from_be_bytes(*session)), u64::from_be_bytes(*number));
+        let session = SessionId(u64::from_be_bytes(*session));
+        let number = u64::from_be_bytes(*number);
         let references = References::decode(value).ok_or_else(unreadable)?;
         if session == SessionId::default() {
-            let first = self.changes.front().map_or(u64::MAX, |first| first.position.get());
-            let at = number.checked_sub(first).and_then(|at| usize::try_from(at).ok());
-            let recorded = at.and_then(|at| self.changes.get_mut(at)).filter(|it| it.references.is_none());
-            recorded.ok_or_else(unreadable)?.references = Some(Box::new(references.clone()));
+            let recorded = self.change_mut(Position(number)).ok_or_else(unreadable)?;
+            if recorded.references.is_some() {
+                return Err(unreadable());
+            }
+            recorded.references = Some(Box::new(references.clone()));
             self.bytes += references.bytes();
         }
         self.references.insert((session, number), references);
         Ok(())
+    }
+
+    fn change_mut(&mut self, position: Position) -> Option<&mut Recorded> {
+        let offset = position.get().checked_sub(self.changes.front()?.position.get())?;
+        self.changes.get_mut(usize::try_from(offset).ok()?)
     }
 }
 
@@ -548,7 +563,7 @@ mod tests {
         assert_eq!(newest(&restored), newest(&history));
 
         let (busy, quiet) = (PrimitiveId(1), PrimitiveId(2));
-        assert!(!restored.is_complete_for(quiet, Position(34)), "an earlier level knows nothing about them");
+        assert!(!restored.is_complete_for(quiet, Position(34)), "an old snapshot knows nothing about them");
         history.dropped_records().for_each(|(key, value)| restored.restore_dropped(&key, &value).unwrap());
         let is_complete = |(primitive, position)| restored.is_complete_for(primitive, Position(position));
         assert_eq!([(quiet, 0), (busy, 34), (busy, 35)].map(is_complete), [true, false, true]);

@@ -58,14 +58,6 @@ pub fn stored_feature_level(key: &[u8], value: &[u8]) -> Option<FeatureLevel> {
     Some(FeatureLevel(stored?.ok()?.feature_level))
 }
 
-/// The feature level of a state, if it has a configuration.
-///
-/// # Errors
-/// If the store fails.
-pub fn feature_level_of(state: &dyn StateRead) -> Result<Option<FeatureLevel>, Fault> {
-    Ok(state.get(Table::Meta, CONFIGURATION)?.and_then(|value| stored_feature_level(CONFIGURATION, &value)))
-}
-
 /// The configuration that a partition gets at bootstrap. Later, only its limits change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Configuration {

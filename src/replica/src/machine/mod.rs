@@ -39,7 +39,7 @@ mod step;
 pub use history::{History, Recorded};
 pub use meta::{
     ADDRESS_BYTES_MAX, Applied, BootstrapConfiguration, Configuration, Members, check_member,
-    feature_level_of, stored_feature_level,
+    stored_feature_level,
 };
 pub use restore::AppliedEntry;
 pub use sessions::check_client_name;

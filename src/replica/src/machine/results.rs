@@ -39,8 +39,7 @@ impl Results {
         let mut results = Self::default();
         for pair in store.scan(Table::Results, KeyRange::all()) {
             let (key, value) = pair?;
-            let request =
-                request_of(&key).ok_or_else(|| Fault::new("a stored result has a corrupt key".to_owned()))?;
+            let request = request_of(&key).ok_or_else(|| Fault::new("a stored result has a corrupt key"))?;
             // Until the migration, those of release `cd5f0c6` have another format.
             let record: ResultRecord = decode(&value, "result").unwrap_or_default();
             results.count(request, pair_bytes(Table::Results, &key, &value), record.referenced_bytes);

@@ -48,12 +48,16 @@ pub(super) fn not_found() -> Error {
 
 /// The error for a write in an unknown session whose number belongs to another partition.
 pub(super) fn not_found_here(session: SessionId, placement: &Placement) -> Option<Error> {
-    let (here, there) = (placement.partition, session.get() % u64::from(placement.slots.partitions()));
+    let here = placement.partition;
+    let there = session.get() % u64::from(placement.slots.partitions());
+    if there == u64::from(here.get()) {
+        return None;
+    }
     let message = format!(
         "session {session} is not open on partition {here}: it was opened for partition {there}, or has ended. For \
          writes to any partition, use a UUID as the session"
     );
-    (there != u64::from(here.get())).then(|| Error::new(ErrorCode::SessionNotFound, message))
+    Some(Error::new(ErrorCode::SessionNotFound, message))
 }
 
 /// Checks the name of a client program.
@@ -114,10 +118,12 @@ impl OpenSessions {
         session: SessionId,
         user: u64,
     ) -> Result<Option<&mut SessionRecord>, Fault> {
-        if self.last.as_ref().is_none_or(|(last, _)| *last != session) {
+        let is_remembered = matches!(&self.last, Some((last, _)) if *last == session);
+        if !is_remembered {
             self.last = load(store, session)?.map(|record| (session, record));
         }
-        Ok(self.last.as_mut().map(|(_, record)| record).filter(|record| is_usable(record, user)))
+        let Some((_, record)) = &mut self.last else { return Ok(None) };
+        Ok(if is_usable(record, user) { Some(record) } else { None })
     }
 
     pub(super) fn opened(&mut self, user: u64) {
@@ -138,8 +144,8 @@ impl OpenSessions {
 
     /// One user cannot use up the sessions of the others.
     fn check(&self, user: u64, limits: &Limits) -> Result<(), Error> {
-        let (of_user, max_of_user) =
-            (self.by_user.get(&user).copied().unwrap_or_default(), limits.sessions.div_ceil(4));
+        let of_user = self.by_user.get(&user).copied().unwrap_or_default();
+        let max_of_user = limits.sessions.div_ceil(4);
         let message = if self.total >= limits.sessions {
             format!("too many sessions: {} are open, which is the limit of the partition", self.total)
         } else if user != 0 && of_user >= max_of_user {
@@ -201,6 +207,7 @@ pub(super) fn admit(
     let Some(record) = record else {
         return Ok(Admission::Reject(not_found()));
     };
+    // The client has these results. The floor replaces them, so that a late duplicate is still recognized.
     if acknowledged.get() > record.floor {
         results.delete(store, session, Sequence(record.floor), acknowledged)?;
         record.floor = acknowledged.get();
@@ -217,12 +224,14 @@ pub(super) fn admit(
     if let Some(kept) = Results::get(store, session, sequence)? {
         return replay(&kept, sequence, command_hash);
     }
+    // A command whose result cannot be kept must not run, because a retry would execute it again.
     Ok(match results.check_space(store, session, sequence, record, limits) {
         Ok(()) => Admission::Execute(ResultSlot { session, sequence, command_hash }),
         Err(error) => Admission::Reject(error),
     })
 }
 
+/// Answers a retry from its kept result. The hash detects a client that reuses a sequence number.
 fn replay(kept: &ResultRecord, sequence: Sequence, command_hash: u64) -> Result<Admission, Fault> {
     if kept.command_hash != command_hash {
         let message = format!("sequence number {sequence} was already used for another command");
@@ -235,6 +244,7 @@ fn replay(kept: &ResultRecord, sequence: Sequence, command_hash: u64) -> Result<
 pub(super) fn outcome_of(kept: &ResultRecord) -> Result<Outcome, Fault> {
     let result = match &kept.outcome {
         Some(StoredOutcome::Result(result)) => Ok(result.clone()),
+        // The state has only the code and the reason, so that the text of an error can change between versions.
         Some(StoredOutcome::Error(error)) => {
             let message =
                 "an earlier attempt of this request was rejected, and its response with the reason was lost";
@@ -243,7 +253,7 @@ pub(super) fn outcome_of(kept: &ResultRecord) -> Result<Outcome, Fault> {
         }
         Some(StoredOutcome::InProgress(_)) => return Ok(Outcome::in_progress(Index(kept.index))),
         None => {
-            return Err(Fault::new("cannot read a stored result: unknown format or corrupt data".to_owned()));
+            return Err(Fault::new("cannot read a stored result: unknown format or corrupt data"));
         }
     };
     Ok(Outcome { index: Index(kept.index), result, is_final: true })
@@ -259,8 +269,7 @@ pub(super) fn load(store: &dyn StateRead, session: SessionId) -> Result<Option<S
 pub(super) fn timeouts(store: &dyn StateRead) -> Result<Vec<(SessionId, u64)>, Fault> {
     let read = |pair: Result<(Blob, Blob), Fault>| {
         let (key, stored) = pair?;
-        let id: [u8; 8] =
-            (*key).try_into().map_err(|_| Fault::new("a stored session has a corrupt key".to_owned()))?;
+        let id: [u8; 8] = (*key).try_into().map_err(|_| Fault::new("a stored session has a corrupt key"))?;
         let record: SessionRecord = decode(&stored, "session")?;
         Ok((SessionId(u64::from_be_bytes(id)), record.timeout_ms))
     };
@@ -289,7 +298,7 @@ mod tests {
                 let (session, number) = (SessionId(session), Sequence(number));
                 let stored = load(&store, session).unwrap();
                 let record = sessions.record(&store, session, user).unwrap();
-                prop_assert_eq!(record.as_deref(), stored.as_ref().filter(|it| is_usable(it, user)));
+                prop_assert_eq!(record.as_deref(), stored.as_ref().filter(|record| is_usable(record, user)));
                 if stored.is_none() {
                     open(&mut store, session, &request, Bytes::new(), user, &sessions, &limits).unwrap().unwrap();
                     sessions.opened(user);

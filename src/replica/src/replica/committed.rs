@@ -4,12 +4,12 @@ use bytes::Bytes;
 use synod_primitives::{Completed, TransactionStep};
 use synod_proto::session::v1::{Opened, reply};
 use synod_proto::types::v1::Error as WireError;
-use synod_protocol::{EntryKind, Role, SnapshotMetadata};
+use synod_protocol::{Entry, EntryKind, Role, SnapshotMetadata};
 use synod_storage::state::{Fault, StateStore};
 use synod_types::{Error, ErrorCode, LogIndex, Monotonic};
 
 use crate::event::Effect;
-use crate::machine::{History, Machine, Outcome, Step, Wait};
+use crate::machine::{History, Machine, Outcome, Step, Wait, migration};
 use crate::replica::Replica;
 use crate::replica::upgrade::raise_entry;
 use crate::snapshots::replayed::Replayed;
@@ -22,6 +22,13 @@ pub(super) struct ReceivedSnapshot {
     pub(super) store: Box<dyn StateStore>,
     pub(super) history: History,
     pub(super) bytes: u64,
+}
+
+/// How an attempt to apply an entry has ended.
+enum Applying {
+    Done,
+    /// The entry needs a file that cannot be read. The state has not changed.
+    Blocked(Fault),
 }
 
 impl Replica {
@@ -51,15 +58,17 @@ impl Replica {
         std::mem::take(&mut self.effects)
     }
 
-    fn record(&mut self, entry: &synod_protocol::Entry, data: &Bytes, steps: Vec<TransactionStep>) {
+    /// Keeps an applied entry for the backup, if there is one.
+    fn record(&mut self, entry: &Entry, data: &Bytes, steps: Vec<TransactionStep>) {
         // No replay would give this state. After the gap, the backup takes a new base.
         if std::mem::take(&mut self.repairs.has_diverged_from_log) {
             return;
         }
         // No later release has to replay the entries of a migration.
-        if let Some(recorded) = self.recorded.as_mut().filter(|_| !self.machine.needs_migration())
-            && entry.data != crate::machine::migration::ENTRY
-        {
+        if self.machine.needs_migration() || entry.data == migration::ENTRY {
+            return;
+        }
+        if let Some(recorded) = &mut self.recorded {
             recorded.push(self.machine.describe_applied(entry.kind, data.clone(), steps));
         }
     }
@@ -71,12 +80,12 @@ impl Replica {
         if self.repairs.blocked.is_some() && self.repairs.retry_at.is_some() {
             return Ok(());
         }
-        let changes_members = |entry: &synod_protocol::Entry| entry.kind == EntryKind::Membership;
+        let changes_members = |entry: &Entry| entry.kind == EntryKind::Membership;
         while (self.step_work < self.options.step_work_max || self.deferred.iter().any(changes_members))
             && let Some(entry) = self.deferred.pop_front()
         {
             let start = self.machine.meter().total();
-            if let Err(fault) = self.apply(&entry)? {
+            if let Applying::Blocked(fault) = self.apply(&entry)? {
                 self.deferred.push_front(entry);
                 return self.block(fault);
             }
@@ -93,16 +102,19 @@ impl Replica {
         let received = std::mem::take(&mut self.received)
             .into_iter()
             .find(|received| received.offered.as_ref().is_some_and(is_accepted))
-            .ok_or_else(|| Fault::new("the protocol accepted a snapshot that was not received".into()))?;
-        let machine = Machine::load(received.store, received.history, self.options.features)?;
+            .ok_or_else(|| Fault::new("the protocol accepted a snapshot that was not received"))?;
+        let mut machine = Machine::load(received.store, received.history, self.options.features)?;
         let applied = machine.applied();
         if (applied.log_index, applied.term) != (metadata.index, metadata.term) {
-            let (found, offered) = (applied.log_index, metadata.index);
-            let message =
-                format!("the snapshot was announced at entry {offered}, but its state is at entry {found}");
+            let message = format!(
+                "the snapshot was announced at entry {}, but its state is at entry {}",
+                metadata.index, applied.log_index
+            );
             return Err(Fault::new(message).into());
         }
-        self.machine.neighbors = std::mem::replace(&mut self.machine, machine).neighbors;
+        // The neighbors are those of this node, and no part of the snapshot.
+        machine.neighbors = self.machine.neighbors;
+        self.machine = machine;
         self.repairs.blocked = None;
         self.checks.applied(metadata.index, self.machine.state_hash());
         self.last_timestamp = (self.machine.applied().time, self.clock.now());
@@ -112,60 +124,76 @@ impl Replica {
         Ok(())
     }
 
-    /// The inner error is that of a file which the entry needs. The state has not changed then.
-    fn apply(&mut self, entry: &synod_protocol::Entry) -> Result<Result<(), Fault>, Error> {
+    /// Applies the next committed entry. An error stops the replica.
+    fn apply(&mut self, entry: &Entry) -> Result<Applying, Error> {
         match entry.kind {
-            EntryKind::Membership => {
-                let (membership, about) = self
-                    .protocol
-                    .apply_membership(entry)
-                    .map_err(|rejected| Fault::new(rejected.to_string()))?;
-                self.machine.apply_membership(entry, membership, &about)?;
-                self.record(entry, &about, Vec::new());
-                self.effects.push(Effect::Members(self.machine.members().iter().cloned().collect()));
-            }
+            EntryKind::Membership => self.apply_membership(entry)?,
             EntryKind::Normal => {
                 // The first entry of a leader is empty. Neither it nor the raise has a timestamp.
                 let is_raise = !self.machine.is_served() && entry.data == raise_entry();
-                let Step { mut effects, mut waits, completed } = match self.machine.step(entry)? {
+                let has_timestamp = !entry.data.is_empty() && !is_raise;
+                let mut step = match self.machine.step(entry)? {
                     Ok(step) => step,
-                    Err(fault) => return Ok(Err(fault)),
+                    Err(fault) => return Ok(Applying::Blocked(fault)),
                 };
-                self.record(entry, &entry.data, std::mem::take(&mut effects.steps));
-                if entry.data == crate::machine::migration::ENTRY {
+                self.record(entry, &entry.data, std::mem::take(&mut step.effects.steps));
+                if entry.data == migration::ENTRY {
+                    // The history has new positions, and a snapshot saves the next start from repeating the migration.
                     self.watches.rebase();
                     self.snapshots.request();
                 }
                 // Set this even if log time did not advance: a TTL that starts with this entry counts from now.
-                if !entry.data.is_empty() && !is_raise {
+                if has_timestamp {
                     self.last_timestamp = (self.machine.applied().time, self.clock.now());
                 }
                 if let Some(leading) = &mut self.leading {
-                    leading.applied(self.clock.now(), entry.index, &effects);
-                    self.effects.extend(effects.unfinished.into_iter().map(Effect::Unfinished));
+                    leading.applied(self.clock.now(), entry.index, &step.effects);
+                    self.effects.extend(step.effects.unfinished.drain(..).map(Effect::Unfinished));
                 }
-                let is_connected = |client| self.replies.is_connected(client);
-                let waiters = self.proposals.applied(entry.index, entry.term, self.now, is_connected);
-                for (position, (waiter, outcome)) in waiters.into_iter().zip(effects.outcomes).enumerate() {
-                    self.answer_or_wait(waiter, outcome, waits.remove(&position))?;
-                }
-                for Completed { index, result, .. } in completed {
-                    for waiter in self.answers.ended(index) {
-                        self.answer(waiter, Outcome { index, result: Ok(result.clone()), is_final: true });
-                    }
-                }
+                self.answer_writes(entry, step)?;
             }
         }
         self.snapshots.applied(entry.index, entry.data.len());
         self.checks.applied(entry.index, self.machine.state_hash());
         self.protocol.applied(entry.index);
-        Ok(Ok(()))
+        Ok(Applying::Done)
+    }
+
+    fn apply_membership(&mut self, entry: &Entry) -> Result<(), Fault> {
+        let (membership, new_member) =
+            self.protocol.apply_membership(entry).map_err(|rejected| Fault::new(rejected.to_string()))?;
+        self.machine.apply_membership(entry, membership, &new_member)?;
+        self.record(entry, &new_member, Vec::new());
+        self.effects.push(Effect::Members(self.machine.members().iter().cloned().collect()));
+        Ok(())
+    }
+
+    /// Answers the writes of an applied entry, and the earlier ones that it has completed. Only the replica that has proposed a
+    /// write has a waiter for it.
+    fn answer_writes(&mut self, entry: &Entry, step: Step) -> Result<(), Fault> {
+        let Step { effects, mut waits, completed } = step;
+        let is_connected = |client| self.replies.is_connected(client);
+        let waiters = self.proposals.applied(entry.index, entry.term, self.now, is_connected);
+        debug_assert!(
+            waiters.is_empty() || waiters.len() == effects.outcomes.len(),
+            "each write has one outcome"
+        );
+        for (position, (waiter, outcome)) in waiters.into_iter().zip(effects.outcomes).enumerate() {
+            self.answer_or_wait(waiter, outcome, waits.remove(&position))?;
+        }
+        for Completed { index, result, .. } in completed {
+            for waiter in self.answers.ended(index) {
+                self.answer(waiter, Outcome { index, result: Ok(result.clone()), is_final: true });
+            }
+        }
+        Ok(())
     }
 
     fn answer_or_wait(&mut self, waiter: Waiter, outcome: Outcome, wait: Option<Wait>) -> Result<(), Fault> {
         match wait {
             None => self.answer(waiter, outcome),
             Some(Wait::End) => {
+                // If too many attempts of the request wait, the oldest one learns that it is still in progress.
                 if let Some(earlier) = self.answers.await_end(outcome.index, waiter) {
                     self.answer(earlier, outcome);
                 }
@@ -176,6 +204,7 @@ impl Replica {
                 if !is_in_files {
                     return self.answer_with_payloads(unread);
                 }
+                // A read of a file would delay all other requests, so the driver does it on another thread.
                 self.answers.queued.push_back(unread);
             }
         }
@@ -184,35 +213,37 @@ impl Replica {
 
     /// Answers the writes whose payloads the driver has loaded.
     pub(super) fn payloads_loaded(&mut self) {
-        if let Err(fault) = std::mem::take(&mut self.answers.reading)
-            .into_iter()
-            .try_for_each(|it| self.answer_with_payloads(it))
-        {
-            self.fail(fault.into());
+        for unread in std::mem::take(&mut self.answers.reading) {
+            if let Err(fault) = self.answer_with_payloads(unread) {
+                return self.fail(fault.into());
+            }
         }
     }
 
     /// Answers a write, or lets it wait for a repair.
     pub(super) fn answer_with_payloads(&mut self, unread: Unread) -> Result<(), Fault> {
         let is_lost = |fault: &Fault| self.repairs.loss(fault).is_some();
-        match unread.references.fill(unread.outcome.result.clone().unwrap_or_default(), is_lost) {
-            Ok(result) => self.answer(unread.waiter, Outcome { result: Ok(result), ..unread.outcome }),
-            Err(fault)
-                if fault.is_of_file()
-                    && !is_lost(&fault)
-                    && self.now.since(unread.since) < self.options.read_timeout =>
-            {
-                self.answers.failed.push(unread);
-                self.repairs.retry_soon(self.now);
+        let without_payloads = unread.outcome.result.clone().unwrap_or_default();
+        let fault = match unread.references.fill(without_payloads, is_lost) {
+            Ok(result) => {
+                self.answer(unread.waiter, Outcome { result: Ok(result), ..unread.outcome });
+                return Ok(());
             }
-            Err(fault) => {
-                let error = self.repairs.error_for(fault)?;
-                self.reply_to_waiter(unread.waiter, &error.with_ambiguity(true));
-            }
+            Err(fault) => fault,
+        };
+        let can_be_repaired = fault.is_of_file() && !is_lost(&fault);
+        if can_be_repaired && self.now.since(unread.since) < self.options.read_timeout {
+            self.answers.failed.push(unread);
+            self.repairs.retry_soon(self.now);
+        } else {
+            // The write was executed, although its client gets an error.
+            let error = self.repairs.error_for(fault)?.with_ambiguity(true);
+            self.reply_to_waiter(unread.waiter, &error);
         }
         Ok(())
     }
 
+    /// Passes the outcome of a write to its waiter.
     fn answer(&mut self, waiter: Waiter, Outcome { index, result, is_final }: Outcome) {
         match (waiter, result) {
             (Waiter::Expiry(_) | Waiter::FirstRevision, _) => {}
@@ -221,6 +252,7 @@ impl Replica {
                     leading.eviction.done(cache, result, self.now);
                 }
             }
+            // The error is the result of the command, so the client must not retry it.
             (Waiter::Client(client, tag), Err(error)) if is_final => {
                 let error = WireError { is_final, ..error.into() };
                 self.reply(client, tag, reply::Body::Error(error));

@@ -9,7 +9,7 @@ use synod_types::{Error, ErrorCode};
 use crate::event::Effect;
 use crate::leader::Leading;
 use crate::replica::{Replica, space};
-use crate::writes::proposals::Waiter;
+use crate::writes::proposals::{Abandoned, Waiter};
 
 /// Maximum size of the entries that wait for their commit.
 const PROPOSED_BYTES_MAX: usize = 64 << 20;
@@ -41,7 +41,8 @@ impl Replica {
         if role != Role::Leader || !self.protocol.is_settled_leader() {
             return Ok(());
         }
-        let (now, active) = (self.now, self.clock.now());
+        let now = self.now;
+        let active = self.clock.now();
         let leading = match &mut self.leading {
             Some(leading) if leading.term == term => leading,
             // An entry of this term is committed, but might not be applied yet.
@@ -63,6 +64,7 @@ impl Replica {
     /// Proposes the queued writes. Without any, proposes an empty batch if a timer is due, the leader change must be
     /// announced, or wall time must be corrected.
     fn propose(&mut self) {
+        debug_assert!(self.machine.is_served(), "the raise of the level precedes all writes and timers");
         self.proposals.sort_backlog(self.now, &self.machine, &self.options);
         while self.can_propose() {
             let space = self.admit_to_volume();
@@ -92,12 +94,7 @@ impl Replica {
             let bytes = batch.len();
             match self.protocol.propose(batch) {
                 Ok(index) => {
-                    self.proposals.proposed(
-                        (index, self.protocol.leadership().term),
-                        self.now,
-                        bytes,
-                        waiters,
-                    );
+                    self.proposals.proposed(index, leading.term, self.now, bytes, waiters);
                     leading.proposed(index, entry, &self.clock);
                 }
                 Err(rejected) => {
@@ -130,7 +127,7 @@ impl Replica {
 
     pub(super) fn fail_pending(&mut self) {
         self.answer_refused();
-        let (queued, proposed) = self.proposals.take_all();
+        let Abandoned { queued, proposed } = self.proposals.take_all();
         let not_leader = self.not_leader();
         for waiter in queued {
             self.reply_to_waiter(waiter, &not_leader);

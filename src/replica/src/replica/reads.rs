@@ -37,12 +37,44 @@ const READ_RESERVE_SHARE: usize = 8;
 const FEW_WATCHES_SHARE: usize = 64;
 
 impl Replica {
-    pub(super) fn queue_read(
+    pub(super) fn queue_keep_alive(
         &mut self,
-        consistency: i32,
-        seen_index: u64,
-        waiting: Waiting,
+        client: ClientId,
+        tag: Tag,
+        session: SessionId,
     ) -> Result<(), Error> {
+        let user = self.callers.user_of(client);
+        let waiting = Waiting { client, user, tag, bytes: 0, read: Read::KeepAlive(session) };
+        // A deposed leader must not extend a session that its successor can expire.
+        self.queue_read(Consistency::Linearizable as i32, 0, waiting)
+    }
+
+    pub(super) fn queue_query(
+        &mut self,
+        client: ClientId,
+        tag: Tag,
+        query: session::Query,
+    ) -> Result<(), Error> {
+        let (decoded, bytes) = decode(query.query, "query", self.query_bytes_max())?;
+        placement::check_query(&self.machine, &decoded)?;
+        let user = self.callers.user_of(client);
+        let waiting = Waiting { client, user, tag, bytes, read: Read::Query(Box::new(decoded)) };
+        self.queue_read(query.consistency, query.seen_index, waiting)
+    }
+
+    pub(super) fn queue_scan(
+        &mut self,
+        client: ClientId,
+        tag: Tag,
+        scan: session::Scan,
+    ) -> Result<(), Error> {
+        let (decoded, bytes) = self.decode_scan(scan.scan)?;
+        let user = self.callers.user_of(client);
+        let waiting = Waiting { client, user, tag, bytes, read: Read::Scan(Box::new(decoded)) };
+        self.queue_read(scan.consistency, scan.seen_index, waiting)
+    }
+
+    fn queue_read(&mut self, consistency: i32, seen_index: u64, waiting: Waiting) -> Result<(), Error> {
         let Options { reads_in_flight_max, client_reads_in_flight_max, .. } = self.options;
         let in_flight = self.reads.in_flight(&waiting);
         let exceeded = |[total_max, client_max]: [usize; 2]| {
@@ -93,7 +125,7 @@ impl Replica {
     }
 
     /// A scan of a keyspace can be a transaction, and so as large as a query.
-    pub(super) fn decode_scan(&self, scan: Bytes) -> Result<(Scan, usize), Error> {
+    fn decode_scan(&self, scan: Bytes) -> Result<(Scan, usize), Error> {
         let (decoded, bytes) = decode::<Scan>(scan, "scan", self.query_bytes_max())?;
         if decoded.operation.as_ref().and_then(|operation| operation.kind()) != Some(PrimitiveKind::Keyspace)
         {
@@ -108,7 +140,7 @@ impl Replica {
     }
 
     /// A query can name as many items as a write, if it fits into the memory for the reads of one user.
-    pub(super) fn query_bytes_max(&self) -> u64 {
+    fn query_bytes_max(&self) -> u64 {
         let request_bytes = self.machine.configuration().limits.request_bytes;
         request_bytes.min(user_share(LARGE_BYTES_MAX) as u64).max(self.scan_bytes_max())
     }
@@ -138,11 +170,11 @@ impl Replica {
             Some(session::watch::Filter::Key(key)) => Keys::Exactly(Bytes::copy_from_slice(&key)),
             Some(session::watch::Filter::Prefix(prefix)) => Keys::Prefix(Bytes::copy_from_slice(&prefix)),
         };
-        if watch.description.as_ref().is_some_and(|it| !placement::is_hash_of(primitive, it)) {
+        if watch.description.as_ref().is_some_and(|named| !placement::is_hash_of(primitive, named)) {
             let message = "the primitive ID is not the hash of application, type and name";
             return Err(Error::new(ErrorCode::UnknownPrimitive, message));
         }
-        let application = watch.description.map(|it| it.application);
+        let application = watch.description.map(|named| named.application);
         let bytes = keys.bytes() + application.as_ref().map_or(0, String::len);
         let filter = Filter { primitive, keys };
         let read = Read::Watch(filter, Position(watch.after_position), application);
@@ -190,7 +222,8 @@ impl Replica {
             // The reads wait for the raise of the feature level.
             return Ok(());
         }
-        let (start, max) = (self.machine.meter().total(), self.options.step_work_max);
+        let start = self.machine.meter().total();
+        let max = self.options.step_work_max;
         let has_work_left = |replica: &Self| replica.machine.meter().since(start) < max;
         let mut turns = self.reads.turns();
         while has_work_left(self)
@@ -374,11 +407,7 @@ impl Replica {
 }
 
 /// Decodes a read, and returns its size too. It can wait in memory for a while.
-pub(super) fn decode<M: prost::Message + Default>(
-    bytes: Bytes,
-    what: &str,
-    max: u64,
-) -> Result<(M, usize), Error> {
+fn decode<M: prost::Message + Default>(bytes: Bytes, what: &str, max: u64) -> Result<(M, usize), Error> {
     check_length(what, bytes.len(), max)?;
     if bytes.len() > REQUEST_PARTS_MAX {
         decode_request::<M>(bytes.clone()).map(drop)?;

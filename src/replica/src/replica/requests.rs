@@ -1,11 +1,14 @@
 //! Admits the requests of clients: checks a write and queues it, or passes a read on to [`reads`](super::reads).
+//!
+//! A write takes the path [`request`](Replica::request), [`admit`](Replica::admit), [`admit_command`](Replica::admit_command) and
+//! [`queue_write`](Replica::queue_write). From the queue, [`leading`](super::leading) takes it to the log.
 
 use bytes::Bytes;
 use synod_proto::log::v1::proposal::Body as ProposalBody;
 use synod_proto::log::v1::{CloseSession, OpenSession, Proposal, RaiseFeatureLevel};
 use synod_proto::primitive::v1::Command;
 use synod_proto::session::v1::{
-    self as session, Consistency, InChosenSession, Request, in_chosen_session, reply, request,
+    self as session, InChosenSession, Request, in_chosen_session, reply, request,
 };
 use synod_proto::types::v1::ChosenSession;
 use synod_proto::{REQUEST_PARTS_MAX, decode_request};
@@ -15,120 +18,96 @@ use synod_types::{Error, ErrorCode, Reason, SessionId};
 use crate::event::{ClientId, Tag};
 use crate::machine::check_open;
 use crate::machine::chosen_sessions::{self, Name};
-use crate::reads::{Read, Waiting};
-use crate::replica::reads::decode;
 use crate::replica::{Replica, placement};
 use crate::writes::proposals::Waiter;
 use crate::writes::queue::{Class, Subject};
 
 impl Replica {
+    /// Queues a request, or rejects it at once.
     pub(super) fn request(&mut self, client: ClientId, request: Request) {
-        let (user, tag) = (self.callers.user_of(client), request.tag);
-        self.replies.connect(client, user);
-        if let Err(error) = self.admit(client, tag, request.body) {
+        let Request { tag, body } = request;
+        self.replies.connect(client, self.callers.user_of(client));
+        if let Err(error) = self.admit(client, tag, body) {
             self.reject_request(client, tag, &error);
         }
     }
 
     fn admit(&mut self, client: ClientId, tag: Tag, body: Option<request::Body>) -> Result<(), Error> {
-        let user = self.callers.user_of(client);
-        match body {
-            _ if self.machine.needs_migration() => Err(Error::new(
-                ErrorCode::Unavailable,
-                "the partition is migrating the data of an earlier release: run this version on all replicas, then try again",
-            )),
-            Some(request::Body::Propose(propose)) => self.propose_command(client, tag, propose, None),
-            Some(request::Body::InChosenSession(chosen)) => self.admit_chosen(client, tag, chosen),
-            Some(request::Body::Open(open)) => {
-                let open = OpenSession { timeout_ms: open.timeout_ms, client: open.client };
-                let body = Some(ProposalBody::OpenSession(open));
-                self.queue(
-                    client,
-                    Proposal { body, ..Proposal::default() },
-                    Waiter::Opener(client, tag),
-                    Subject::default(),
-                )
+        if self.machine.needs_migration() {
+            let message = "the partition is migrating the data of an earlier release: run this version on all replicas, then try again";
+            return Err(Error::new(ErrorCode::Unavailable, message));
+        }
+        // Decoding drops a type of request that this version does not know.
+        match body.ok_or_else(unknown_request)? {
+            request::Body::Propose(propose) => self.admit_command(client, tag, propose, None),
+            request::Body::InChosenSession(chosen) => self.admit_chosen(client, tag, chosen),
+            request::Body::Open(open) => self.admit_open(client, tag, open),
+            request::Body::Close(close) => self.admit_close(client, tag, SessionId(close.session_id), None),
+            request::Body::KeepAlive(keep_alive) => {
+                self.queue_keep_alive(client, tag, SessionId(keep_alive.session_id))
             }
-            Some(request::Body::Close(close)) => self.close(client, tag, close.session_id, None),
-            Some(request::Body::KeepAlive(keep_alive)) => {
-                let read = Read::KeepAlive(SessionId(keep_alive.session_id));
-                let waiting = Waiting { client, user, tag, bytes: 0, read };
-                self.queue_read(Consistency::Linearizable as i32, 0, waiting)
-            }
-            Some(request::Body::Query(query)) => decode(query.query, "query", self.query_bytes_max())
-                .and_then(|(decoded, bytes)| {
-                    placement::check_query(&self.machine, &decoded)?;
-                    let waiting = Waiting { client, user, tag, bytes, read: Read::Query(Box::new(decoded)) };
-                    self.queue_read(query.consistency, query.seen_index, waiting)
-                }),
-            Some(request::Body::Scan(scan)) => self.decode_scan(scan.scan).and_then(|(decoded, bytes)| {
-                let waiting = Waiting { client, user, tag, bytes, read: Read::Scan(Box::new(decoded)) };
-                self.queue_read(scan.consistency, scan.seen_index, waiting)
-            }),
-            Some(request::Body::Watch(watch)) => self.queue_watch(client, tag, watch),
-            Some(request::Body::CancelWatch(cancel)) => {
+            request::Body::Query(query) => self.queue_query(client, tag, query),
+            request::Body::Scan(scan) => self.queue_scan(client, tag, scan),
+            request::Body::Watch(watch) => self.queue_watch(client, tag, watch),
+            request::Body::CancelWatch(cancel) => {
+                // Despite its name, this cancels any request by its tag.
                 if !self.watches.remove((client, cancel.watch)) {
                     self.cancel(client, cancel.watch);
                 }
                 self.reply(client, tag, reply::Body::Result(Bytes::new()));
                 Ok(())
             }
-            None => {
-                Err(Error::new(ErrorCode::NotSupported, "this version of Synod does not support the request"))
-            }
         }
     }
 
     /// Admits a request in a chosen session. A keep-alive or close becomes that of the session that has the name now.
     fn admit_chosen(&mut self, client: ClientId, tag: Tag, chosen: InChosenSession) -> Result<(), Error> {
-        let session = chosen.session.unwrap_or_default();
-        let (is_close, is_check) = match chosen.request {
-            Some(in_chosen_session::Request::Propose(propose)) => {
-                chosen_sessions::check(&session)?;
-                return self.propose_command(client, tag, propose, Some(session));
-            }
-            Some(in_chosen_session::Request::KeepAlive(_)) => (false, false),
-            Some(in_chosen_session::Request::Check(_)) => (false, true),
-            Some(in_chosen_session::Request::Close(_)) => (true, false),
-            None => return self.admit(client, tag, None),
-        };
-        let name = Name::new(&session.uuid, self.callers.user_of(client).unwrap_or_default())?;
+        let chosen_session = chosen.session.unwrap_or_default();
+        let request = chosen.request.ok_or_else(unknown_request)?;
+        if let in_chosen_session::Request::Propose(propose) = request {
+            chosen_sessions::check(&chosen_session)?;
+            return self.admit_command(client, tag, propose, Some(chosen_session));
+        }
+        let name = Name::new(&chosen_session.uuid, self.callers.user_of(client).unwrap_or_default())?;
         // Otherwise, the write that has started the session might not be applied here.
         if self.machine.applied().term != self.protocol.leadership().term {
             return Err(Error::new(ErrorCode::Unavailable, "the new leader is not ready yet: try again"));
         }
-        // Without a session, a keep-alive confirms the leadership and then reports that, without a write to the log.
-        let session_id = self.machine.chosen_session(name)?.unwrap_or_default().get();
-        if is_check && session_id == 0 && !chosen_sessions::might_have_ended(self.machine.store(), name)? {
-            self.reply(client, tag, reply::Body::Result(Bytes::new()));
-            return Ok(());
+        match (request, self.machine.chosen_session(name)?) {
+            (in_chosen_session::Request::Close(_), Some(session)) => {
+                let uuid = chosen_session.uuid.first_chunk().copied().map(u128::from_be_bytes);
+                self.admit_close(client, tag, session, uuid)
+            }
+            // A session starts on a partition with its first write there, so this one is still valid.
+            (in_chosen_session::Request::Check(_), None)
+                if !chosen_sessions::might_have_ended(self.machine.store(), name)? =>
+            {
+                self.reply(client, tag, reply::Body::Result(Bytes::new()));
+                Ok(())
+            }
+            // Without a session, a keep-alive confirms the leadership and then reports that, without a write to the log.
+            (_, session) => self.queue_keep_alive(client, tag, session.unwrap_or_default()),
         }
-        if is_close && session_id != 0 {
-            return self.close(
-                client,
-                tag,
-                session_id,
-                session.uuid.first_chunk().copied().map(u128::from_be_bytes),
-            );
-        }
-        self.admit(client, tag, Some(request::Body::KeepAlive(session::KeepAlive { session_id })))
     }
 
-    fn close(
+    fn admit_open(&mut self, client: ClientId, tag: Tag, open: session::Open) -> Result<(), Error> {
+        let open = OpenSession { timeout_ms: open.timeout_ms, client: open.client };
+        let proposal = Proposal { body: Some(ProposalBody::OpenSession(open)), ..Proposal::default() };
+        self.queue_write(client, proposal, Waiter::Opener(client, tag), Subject::default())
+    }
+
+    /// `uuid` is that of a chosen session.
+    fn admit_close(
         &mut self,
         client: ClientId,
         tag: Tag,
-        session_id: u64,
+        session: SessionId,
         uuid: Option<u128>,
     ) -> Result<(), Error> {
         let body = Some(ProposalBody::CloseSession(CloseSession { expired: false }));
+        let proposal = Proposal { session_id: session.get(), body, ..Proposal::default() };
         let subject = Subject { class: Class::Release, closes: uuid, ..Subject::default() };
-        self.queue(
-            client,
-            Proposal { session_id, body, ..Proposal::default() },
-            Waiter::Client(client, tag),
-            subject,
-        )
+        self.queue_write(client, proposal, Waiter::Client(client, tag), subject)
     }
 
     /// Drops a write or a read that waits behind others, because its caller has given up.
@@ -140,7 +119,7 @@ impl Replica {
         }
     }
 
-    fn propose_command(
+    fn admit_command(
         &mut self,
         client: ClientId,
         tag: Tag,
@@ -155,7 +134,7 @@ impl Replica {
         let body = Some(ProposalBody::Command(command));
         let proposal =
             Proposal { session_id, sequence, acknowledged, body, chosen_session, ..Proposal::default() };
-        self.queue(client, proposal, Waiter::Client(client, tag), Subject::default())
+        self.queue_write(client, proposal, Waiter::Client(client, tag), Subject::default())
     }
 
     /// Checks what a client writes to the log, before it is logged: a log entry that is larger than promised would stop
@@ -175,55 +154,82 @@ impl Replica {
         }
     }
 
-    /// `subject` is needed unless the proposal has a command.
-    fn queue(
+    /// Checks a write, and queues it for the log. `subject` is needed unless the proposal has a command.
+    fn queue_write(
         &mut self,
         client: ClientId,
         proposal: Proposal,
         waiter: Waiter,
         subject: Subject,
     ) -> Result<(), Error> {
+        // Any replica reports these errors, so that the client does not first search for the leader.
         let decoded = match &proposal.body {
             Some(ProposalBody::Command(command)) => placement::check_command(&self.machine, command)?,
             _ => None,
         };
-        proposal.body.as_ref().map_or(Ok(()), |body| self.check_body(body))?;
-        if self.protocol.leadership().role != Role::Leader {
+        if let Some(body) = &proposal.body {
+            self.check_body(body)?;
+        }
+
+        let leadership = self.protocol.leadership();
+        if leadership.role != Role::Leader {
             return Err(self.not_leader());
         }
-        let writes_max = self.options.writes_in_flight_max;
-        let bytes_max = self.buffer_bytes(self.options.writes_queued_bytes_max);
-        let lacks_bytes = self.proposals.queued_bytes() >= bytes_max;
-        let full = if self.proposals.in_flight() + self.answers.len() >= writes_max {
-            Some(("writes", writes_max))
-        } else {
-            lacks_bytes.then_some(("bytes of writes", bytes_max))
-        };
         if self.replies.is_exceeded(client) {
             let message = "this client has too many unread replies: read them, then try again";
             return Err(Reason::TooManyRequests.error(message));
         }
-        let term = self.protocol.leadership().term;
-        let command = self.options.features.check_for_log(&proposal, decoded, &self.machine, term)?;
-        let proposal = self.callers.authorize(client, proposal, command.as_deref(), &self.machine)?;
-        command.as_deref().map_or(Ok(()), |command| self.check_etcd_write(client, &proposal, command))?;
+        let command =
+            self.options.features.check_for_log(&proposal, decoded, &self.machine, leadership.term)?;
+        let command = command.as_deref();
+        let proposal = self.callers.authorize(client, proposal, command, &self.machine)?;
+        if let Some(command) = command {
+            self.check_etcd_write(client, &proposal, command)?;
+        }
         self.check_space(&proposal)?;
-        // An earlier attempt of the request might still be in the log.
+        self.check_files(&proposal, command)?;
+        let subject = command.map_or(subject, Subject::of);
+        self.push_within_limits(proposal, waiter, subject)
+    }
+
+    /// Rejects a write whose entry would wait for a damaged file, because all later entries would wait with it.
+    fn check_files(&self, proposal: &Proposal, command: Option<&Command>) -> Result<(), Error> {
+        // An earlier attempt of a request in a session might still be in the log, so its outcome is unknown.
         let has_session = proposal.session_id != 0 || proposal.chosen_session.is_some();
         self.check_not_stuck().map_err(|error| error.with_ambiguity(has_session))?;
-        if let Err(fault) = self.machine.read_ahead(&proposal, command.as_deref(), &self.repairs.lost) {
-            return Err(self.repairs.error_for(fault)?.with_ambiguity(has_session));
-        }
-        self.proposals.push(proposal, waiter, command.as_deref().map_or(subject, Subject::of), self.now);
-        match full {
-            Some((what, limit))
-                if !self.proposals.make_room(self.now, &self.machine, &self.options, lacks_bytes) =>
-            {
-                Err(exhausted(what, limit))
-            }
-            _ => Ok(()),
+        match self.machine.read_ahead(proposal, command, &self.repairs.lost) {
+            Ok(()) => Ok(()),
+            Err(fault) => Err(self.repairs.error_for(fault)?.with_ambiguity(has_session)),
         }
     }
+
+    /// Adds a write to the queue. In a full queue, it must take the place of another write, or else it is rejected.
+    fn push_within_limits(
+        &mut self,
+        proposal: Proposal,
+        waiter: Waiter,
+        subject: Subject,
+    ) -> Result<(), Error> {
+        let writes_max = self.options.writes_in_flight_max;
+        let bytes_max = self.buffer_bytes(self.options.writes_queued_bytes_max);
+        let lacks_writes = self.proposals.in_flight() + self.answers.len() >= writes_max;
+        let lacks_bytes = self.proposals.queued_bytes() >= bytes_max;
+        // The queue compares the applications to decide which write must go, so it needs the new one first.
+        self.proposals.push(proposal, waiter, subject, self.now);
+        let is_full = lacks_writes || lacks_bytes;
+        if !is_full || self.proposals.make_room(self.now, &self.machine, &self.options, lacks_bytes) {
+            return Ok(());
+        }
+        Err(if lacks_writes {
+            exhausted("writes", writes_max)
+        } else {
+            exhausted("bytes of writes", bytes_max)
+        })
+    }
+}
+
+fn unknown_request() -> Error {
+    Error::new(ErrorCode::NotSupported, "this version of Synod does not support the request")
 }
 
 pub(super) fn check_length(what: &str, bytes: usize, max: u64) -> Result<(), Error> {

@@ -1,4 +1,13 @@
 //! Writes in flight: queued, batched into entries, and answered when the entry is applied.
+//!
+//! ```text
+//!   push ──► queue ──┐
+//!                    ├─► next_batch ──► proposed ──► applied
+//!   push_own ──► own ┘        └───────► rejected
+//! ```
+//!
+//! Each write leaves exactly once, with its [`Waiter`]: by the path above, as a write that the queue refuses or removes, or by
+//! [`Proposals::take_all`] when the leadership is lost.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -63,6 +72,14 @@ struct Proposed {
     enables_auth: Vec<u64>,
 }
 
+/// The writes of a replica that has lost its leadership.
+pub(crate) struct Abandoned {
+    /// They never reached the log.
+    pub(crate) queued: Vec<Waiter>,
+    /// Another leader can still commit them.
+    pub(crate) proposed: Vec<Waiter>,
+}
+
 /// Writes that have not been answered yet.
 #[derive(Debug)]
 pub(crate) struct Proposals {
@@ -71,10 +88,12 @@ pub(crate) struct Proposals {
     own: VecDeque<(Proposal, Waiter)>,
     queue: Queue,
     window: Window,
+    /// The entries that the protocol has accepted, until they are applied.
     proposed: BTreeMap<LogIndex, Proposed>,
+    /// The size of the entries in `proposed`.
     proposed_bytes: usize,
-    /// The number of writes in `own` and `proposed`.
-    proposed_writes: usize,
+    /// The number of writes in `own`, in `proposed`, and in a batch on its way there.
+    writes_outside_queue: usize,
     /// When a standing queue was last seen, and its heaviest application.
     overload: Option<(Monotonic, Arc<str>)>,
     /// The keyspaces whose Auth the latest batch might enable.
@@ -91,7 +110,7 @@ impl Proposals {
             window: Window::new(options.batch_bytes_max),
             proposed: BTreeMap::new(),
             proposed_bytes: 0,
-            proposed_writes: 0,
+            writes_outside_queue: 0,
             overload: None,
             batch_enables_auth: Vec::new(),
             has_seen_auth: false,
@@ -100,7 +119,7 @@ impl Proposals {
 
     /// Number of writes in flight.
     pub(crate) const fn in_flight(&self) -> usize {
-        self.queue.len() + self.proposed_writes
+        self.queue.len() + self.writes_outside_queue
     }
 
     /// Total size of the writes that wait to be proposed.
@@ -130,14 +149,17 @@ impl Proposals {
 
     /// Whether a further entry would keep to [`ENTRIES_PER_SYNC`], if a sync takes this long.
     pub(crate) fn is_paced(&self, now: Monotonic, sync: Duration) -> bool {
-        let last = self.proposed.values().next_back();
-        self.proposed.len() < ENTRIES_PER_SYNC as usize
-            || last.is_none_or(|last| now.since(last.at) >= sync / ENTRIES_PER_SYNC)
+        if self.proposed.len() < ENTRIES_PER_SYNC as usize {
+            return true;
+        }
+        let Some((_, last)) = self.proposed.last_key_value() else { return true };
+        now.since(last.at) >= sync / ENTRIES_PER_SYNC
     }
 
     /// The application that writes most, if more writes arrive than the partition can store.
     pub(crate) fn overload(&self, now: Monotonic) -> Option<&str> {
-        self.overload.as_ref().filter(|(seen, _)| now.since(*seen) < OVERLOAD_LINGER).map(|(_, name)| &**name)
+        let (seen_at, application) = self.overload.as_ref()?;
+        if now.since(*seen_at) < OVERLOAD_LINGER { Some(application) } else { None }
     }
 
     /// Whether a write that might enable the Auth of a keyspace is queued, or proposed and not applied yet.
@@ -155,7 +177,7 @@ impl Proposals {
 
     /// Queues a proposal of the leader or of an administrator.
     pub(crate) fn push_own(&mut self, proposal: Proposal, waiter: Waiter) {
-        self.proposed_writes += 1;
+        self.writes_outside_queue += 1;
         self.own.push_back((proposal, waiter));
     }
 
@@ -167,12 +189,8 @@ impl Proposals {
 
     /// Queues the end of a session that has expired. It waits for none of its writes.
     pub(crate) fn push_expiry(&mut self, proposal: Proposal, session: SessionId, now: Monotonic) {
-        self.push(
-            proposal,
-            Waiter::Expiry(session),
-            Subject { class: Class::Renewal, ..Subject::default() },
-            now,
-        );
+        let subject = Subject { class: Class::Renewal, ..Subject::default() };
+        self.push(proposal, Waiter::Expiry(session), subject, now);
     }
 
     /// See [`Queue::make_room`].
@@ -224,52 +242,83 @@ impl Proposals {
         is_connected: impl Fn(ClientId) -> bool,
         shorten: impl Fn(&mut Proposal),
     ) -> (Bytes, Vec<Waiter>) {
+        self.debug_check_counts();
         let entry_bytes = self.entry_bytes(options);
         let mut bytes = batch.encoded_len();
         let mut waiters = Vec::new();
         self.batch_enables_auth.clear();
         while waiters.is_empty() || bytes < entry_bytes {
+            // The first write always fits, or a large one would never leave the queue.
             let bytes_max =
                 if waiters.is_empty() { usize::MAX } else { options.batch_bytes_max.saturating_sub(bytes) };
-            let (mut proposal, waiter, proposal_bytes) = if self.own.is_empty() {
-                let Some(write) = self.queue.pop(now, bytes_max, &is_connected) else { break };
-                self.proposed_writes += 1;
-                if write.subject.might_enable_auth {
-                    self.batch_enables_auth.push(write.subject.primitive);
-                }
-                (write.proposal, write.waiter, write.bytes)
+            let next = if self.own.is_empty() {
+                self.pop_queued(now, bytes_max, &is_connected)
             } else {
-                let Some((proposal, waiter)) = self.own.pop_front_if(|(it, _)| len_in_batch(it) <= bytes_max)
-                else {
-                    break;
-                };
-                let proposal_bytes = len_in_batch(&proposal);
-                (proposal, waiter, proposal_bytes)
+                self.pop_own(bytes_max)
             };
+            let Some((mut proposal, waiter, proposal_bytes)) = next else { break };
             bytes += proposal_bytes;
             shorten(&mut proposal);
+            // The outcomes of an entry find their waiters by this common position.
             batch.proposals.push(proposal);
             waiters.push(waiter);
         }
         (batch.encode_to_vec().into(), waiters)
     }
 
-    /// Records that a batch was proposed as this entry.
+    /// The next write of a client and its size, if it fits.
+    fn pop_queued(
+        &mut self,
+        now: Monotonic,
+        bytes_max: usize,
+        is_connected: &impl Fn(ClientId) -> bool,
+    ) -> Option<(Proposal, Waiter, usize)> {
+        let write = self.queue.pop(now, bytes_max, is_connected)?;
+        self.writes_outside_queue += 1;
+        if write.subject.might_enable_auth {
+            self.batch_enables_auth.push(write.subject.primitive);
+        }
+        Some((write.proposal, write.waiter, write.bytes))
+    }
+
+    /// The next proposal of the leader or of an administrator and its size, if it fits.
+    fn pop_own(&mut self, bytes_max: usize) -> Option<(Proposal, Waiter, usize)> {
+        let (proposal, waiter) =
+            self.own.pop_front_if(|(proposal, _)| len_in_batch(proposal) <= bytes_max)?;
+        let bytes = len_in_batch(&proposal);
+        Some((proposal, waiter, bytes))
+    }
+
+    /// Records that the protocol has accepted the last batch as this entry.
     pub(crate) fn proposed(
         &mut self,
-        (index, term): (LogIndex, Term),
+        index: LogIndex,
+        term: Term,
         now: Monotonic,
         bytes: usize,
         waiters: Vec<Waiter>,
     ) {
+        debug_assert!(
+            self.proposed.last_key_value().is_none_or(|(last, entry)| *last < index && entry.term == term),
+            "the entries in flight are of one term, and in the order of the log"
+        );
+        debug_assert!(self.own.len() + waiters.len() <= self.writes_outside_queue, "the batch is counted");
         self.proposed_bytes += bytes;
+        let waiting_bytes = self.proposed_bytes;
         // The entries of one flush share a write to the disk, so the first one takes as long as the last.
-        for earlier in self.proposed.values_mut().rev().take_while(|it| it.at == now).take(SHARED_MAX) {
-            earlier.waiting_bytes = self.proposed_bytes;
+        let of_this_flush = self.proposed.values_mut().rev().take_while(|earlier| earlier.at == now);
+        for earlier in of_this_flush.take(SHARED_MAX) {
+            earlier.waiting_bytes = waiting_bytes;
         }
         let enables_auth = std::mem::take(&mut self.batch_enables_auth);
-        let waiting_bytes = self.proposed_bytes;
         self.proposed.insert(index, Proposed { term, at: now, bytes, waiting_bytes, waiters, enables_auth });
+    }
+
+    /// Records that the protocol has not accepted the last batch.
+    pub(crate) fn rejected(&mut self, waiters: &[Waiter], now: Monotonic) {
+        self.queue.ended(waiters, now, |_| true);
+        self.writes_outside_queue -= waiters.len();
+        self.debug_check_counts();
     }
 
     /// Takes the waiters of an entry that is being applied. Returns none if another leader proposed the entry.
@@ -281,26 +330,34 @@ impl Proposals {
         is_connected: impl Fn(ClientId) -> bool,
     ) -> Vec<Waiter> {
         let Some(entry) = self.proposed.remove(&index) else { return Vec::new() };
-        self.proposed_writes -= entry.waiters.len();
+        self.writes_outside_queue -= entry.waiters.len();
         self.proposed_bytes -= entry.bytes;
+        self.debug_check_counts();
         self.queue.ended(&entry.waiters, now, is_connected);
         self.window.committed(now.since(entry.at), entry.bytes, entry.waiting_bytes, entry.waiters.len());
+        // An entry of another term has replaced this one, so its outcomes belong to other writes.
         if entry.term == term { entry.waiters } else { Vec::new() }
     }
 
-    /// Clears all writes after leadership was lost. Returns first the waiters whose write was never proposed, then the
-    /// waiters whose write might still be committed.
-    pub(crate) fn take_all(&mut self) -> (Vec<Waiter>, Vec<Waiter>) {
-        (self.proposed_writes, self.proposed_bytes, self.overload) = (0, 0, None);
-        let queued = self.own.drain(..).map(|(_, waiter)| waiter).chain(self.queue.take(|_| true)).collect();
-        let proposed = std::mem::take(&mut self.proposed).into_values().flat_map(|it| it.waiters);
-        (queued, proposed.collect())
+    /// Clears all writes after leadership was lost.
+    pub(crate) fn take_all(&mut self) -> Abandoned {
+        self.writes_outside_queue = 0;
+        self.proposed_bytes = 0;
+        self.overload = None;
+        let mut queued: Vec<_> = self.own.drain(..).map(|(_, waiter)| waiter).collect();
+        queued.extend(self.queue.take(|_| true));
+        let entries = std::mem::take(&mut self.proposed).into_values();
+        let proposed = entries.flat_map(|entry| entry.waiters).collect();
+        Abandoned { queued, proposed }
     }
 
-    /// Removes writes that were taken from the queue but could not be proposed.
-    pub(crate) fn rejected(&mut self, waiters: &[Waiter], now: Monotonic) {
-        self.queue.ended(waiters, now, |_| true);
-        self.proposed_writes -= waiters.len();
+    /// A count that drifts would reject writes permanently, or let them exceed the limits. No batch must be on its way.
+    fn debug_check_counts(&self) {
+        debug_assert!(self.writes_outside_queue >= self.own.len(), "the leader's own proposals are counted");
+        if self.proposed.is_empty() {
+            debug_assert_eq!(self.writes_outside_queue, self.own.len(), "only entries in flight have writes");
+            debug_assert_eq!(self.proposed_bytes, 0, "only entries in flight have bytes");
+        }
     }
 }
 

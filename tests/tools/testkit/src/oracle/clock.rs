@@ -26,13 +26,13 @@ impl ClockBound {
     pub const EXACT: Self = Self { drift_ppm: 0, slack: Duration::ZERO };
 
     /// The earliest end of a duration that started no earlier than `since`.
-    pub fn earliest_end(self, since: Monotonic, duration: Duration) -> Monotonic {
+    pub(crate) fn earliest_end(self, since: Monotonic, duration: Duration) -> Monotonic {
         let shrunk = scale(duration, MILLION, MILLION + self.drift());
         since + shrunk.saturating_sub(self.slack)
     }
 
     /// The latest end of a duration that started no later than `since`, if nothing delays it.
-    pub fn latest_end(self, since: Monotonic, duration: Duration) -> Monotonic {
+    pub(crate) fn latest_end(self, since: Monotonic, duration: Duration) -> Monotonic {
         let grown = scale(duration, MILLION, MILLION.saturating_sub(self.drift()).max(1));
         since + grown.saturating_add(self.slack).saturating_add(Duration::from_nanos(1))
     }

@@ -176,7 +176,7 @@ pub(super) const fn is_command(proposal: &Proposal) -> bool {
 /// The change in a record of the history.
 fn change_of(recorded: &Recorded) -> Result<Change, Fault> {
     let event = Event::decode(recorded.encoded()).map_err(|error| Fault::new(error.to_string()))?;
-    let without_event = || Fault::new("a recorded change has no event".to_owned());
+    let without_event = || Fault::new("a recorded change has no event");
     Ok(Change {
         index: Index(event.index),
         primitive: recorded.primitive,

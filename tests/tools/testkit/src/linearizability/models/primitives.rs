@@ -179,7 +179,7 @@ impl PrimitivesModel {
 
     /// The models for a system with this limit of waiting requests and candidates.
     #[must_use]
-    pub const fn with_waiters_max(mut self, waiters_max: usize) -> Self {
+    pub(crate) const fn with_waiters_max(mut self, waiters_max: usize) -> Self {
         self.lock.waiters_max = waiters_max;
         self.election.waiters_max = waiters_max;
         self
