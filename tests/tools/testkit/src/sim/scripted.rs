@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use synod_protocol::{ProtocolKind, Role, raft};
 use synod_replica::Admin;
-use synod_storage::disk::{DiskErrorKind, Operation};
 use synod_types::Limits;
 
 use super::Report;
@@ -210,18 +209,6 @@ impl ScriptedRun {
     /// Pauses the process on a node.
     pub fn pause(&mut self, node: usize, time: Duration) {
         self.world.nodes[node].paused_until = Some(self.world.now + time);
-    }
-
-    /// Makes the nth operation of a type on a node's disk fail, counted from now.
-    pub fn fail_disk(&mut self, node: usize, operation: Operation, nth: u64) {
-        self.world.nodes[node].disk.fail_nth(operation, nth, DiskErrorKind::Io);
-        self.world.nodes[node].has_disk_error = true;
-    }
-
-    /// Limits the capacity of a node's disk, in bytes; `None` removes the limit.
-    pub fn limit_disk(&mut self, node: usize, bytes: Option<u64>) {
-        self.world.nodes[node].disk.set_capacity_bytes(bytes);
-        self.world.nodes[node].has_disk_error = true;
     }
 
     /// Sets the duration of every sync on a node.
