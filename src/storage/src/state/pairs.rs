@@ -8,7 +8,7 @@ use super::{ArchivedPairs, Blob, Fault, KeyRange, StateSnapshot, Table};
 const BATCH_BYTES: usize = if cfg!(test) { 32 } else { 256 << 10 };
 
 /// The table, key and value of each pair of a state. [`Table::Archive`] is last and in no defined order: the other tables are
-/// released before it. Stop at the first fault.
+/// dropped before it. Stop at the first fault.
 pub struct StatePairs {
     /// Until all tables before the archive are read.
     state: Option<Box<dyn StateSnapshot>>,
