@@ -237,6 +237,7 @@ impl SlowRequests {
 
 #[cfg(test)]
 mod tests {
+    use prost::Message as _;
     use synod_proto::map::v1::PutRequest;
     use synod_proto::primitive::v1::command::Operation;
     use synod_proto::session::v1::{

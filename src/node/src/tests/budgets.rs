@@ -1,5 +1,6 @@
 //! Budgets of clients on a real node: memory for replies, and capacity for keep-alives.
 
+use prost::Message as _;
 use synod_proto::map::v1::TransactRequest;
 use synod_proto::map::v1::map_client::MapClient;
 use synod_proto::primitive::v1::query::Operation;

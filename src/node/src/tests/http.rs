@@ -12,7 +12,7 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, Role};
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 86] = [
+const NAMES: [&str; 80] = [
     "synod_application_rejections",
     "synod_application_request_bytes",
     "synod_application_requests",

@@ -200,7 +200,7 @@ impl GroupClient {
     }
 
     /// The node to ask for a partition that this node does not host, if there is no hint.
-    fn address_of(&self, partition: u32, attempt: u32) -> String {
+    pub(super) fn address_of(&self, partition: u32, attempt: u32) -> String {
         let known = (attempt == 0).then(|| self.remote_leader(partition)).flatten();
         known.unwrap_or_else(|| {
             // By chance, because failed hints can take every other attempt.

@@ -1,5 +1,6 @@
 //! Counts, names and bounds of the accounts.
 
+use prost::Message as _;
 use synod_effort::by_effort;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Description};

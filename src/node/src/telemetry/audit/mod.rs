@@ -367,6 +367,7 @@ fn tag_in_use(tag: Tag) -> Reply {
 
 #[cfg(test)]
 mod tests {
+    use prost::Message as _;
     use synod_proto::keyspace::v1 as keyspace;
     use synod_proto::map::v1::{PutRequest, TransactRequest};
     use synod_proto::primitive::v1::command::Operation;
