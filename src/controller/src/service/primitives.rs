@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::try_join_all;
+use prost::Message as _;
 use prost::bytes::Bytes;
 use synod_proto::controller::v1::{Group, Primitive};
 use synod_proto::keyspace::v1::{CheckIdentityRequest, CheckIdentityResponse};

@@ -239,7 +239,8 @@ impl WithLeader<'_> {
         };
         let level = self.leader.members.iter().map(supported).chain(self.level_max).min()?;
         let is_missing = |node: &Node| node.desired && self.member_on(node).is_none();
-        if level <= self.leader.feature_level || self.observation.nodes.iter().any(is_missing) {
+        let is_useful = level > self.leader.feature_level && level >= FeatureLevel::OLDEST_SERVED;
+        if !is_useful || self.observation.nodes.iter().any(is_missing) {
             return None;
         }
         let action = Action::RaiseFeatureLevel { leader: self.node.name.clone(), level };

@@ -89,10 +89,17 @@ impl GroupState<'_> {
         let known = self.group.status.as_ref().map_or(&[][..], |status| &status.partitions);
         let has_other_data = self.obstacles.has(ObstacleKind::OtherData);
         let unknown_volume = kept_volumes::unknown_volume(scope, sets);
-        // A rollback stays possible until all partitions have the new pods, which can also have an older version.
         let is_updating =
             sets.iter().any(|set| set.replicas.iter().any(|it| pod_state(scope, set, it).is_outdated));
-        let level_max = if is_updating { Some(FeatureLevel::FIRST) } else { spec.feature_level_max() };
+        let level_max = if self.is_read_only() {
+            // A raise that is never executed would keep the group from being ready.
+            Some(FeatureLevel::FIRST)
+        } else if is_updating {
+            // A rollback stays possible until all partitions have the new pods. Below this level, the new pods would serve no reads.
+            Some(FeatureLevel::OLDEST_SERVED)
+        } else {
+            spec.feature_level_max()
+        };
         let expects_data = scope.data_of != scope.uid && !kept_volumes::backup_stands_in(spec, partitions);
         let has_spares = spares::count(group, sets).is_some();
         self.update_partitions(|Self { sets, .. }, partition| {

@@ -242,6 +242,27 @@ fn plan_raises_the_feature_level_unless_the_spec_holds_it_or_pods_are_outdated()
 }
 
 #[test]
+fn plan_raises_to_the_oldest_served_level_before_an_update_if_all_members_support_it() {
+    let raised_to = |supported, spec: Value| {
+        let mut observation = observation(&CAUGHT_UP, 0);
+        for node in &mut observation.nodes {
+            if let Replica::Running(running) = &mut node.replica {
+                running.feature_level = FeatureLevel(3);
+                running.supported_feature_level = FeatureLevel(supported);
+            }
+        }
+        let set = set(&["old"; 3].map(|revision| (true, Some(pod(revision)))));
+        match planned(spec, set, observation).1.step {
+            Step::Act { action: Action::RaiseFeatureLevel { level, .. }, .. } => Some(level),
+            _ => None,
+        }
+    };
+    assert_eq!(raised_to(6, json!({"featureLevel": 3})), Some(FeatureLevel::OLDEST_SERVED));
+    assert_eq!(raised_to(4, json!({})), None);
+    assert_eq!(raised_to(5, json!({"paused": true})), None);
+}
+
+#[test]
 fn plan_keeps_pods_whose_members_cannot_be_removed() {
     let new = || Some(pod("new"));
     let replicas = [(true, new()), (true, new()), (true, new()), (false, new()), (false, new())];
