@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_proto::primitive::v1::command::Operation as Write;
+use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::queue::v1 as wire;
 
 pub use self::change::Change;
