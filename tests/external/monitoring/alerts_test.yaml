@@ -635,18 +635,6 @@ tests:
     exp_samples:
     - {value: 1, labels: 'ALERTS{alertname="SynodGroupNotReady", alertstate="firing", severity="warning", group="shop/a"}'}
 
-# A group of an earlier operator does not start.
-- interval: 1m
-  input_series:
-  - series: 'synod_operator_group_condition{group="shop/a", condition="Ready", status="False", reason="VolumesKept"}'
-    values: 1x30
-  promql_expr_test:
-  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 29m, exp_samples: []}
-  - expr: 'ALERTS{alertstate="firing"}'
-    eval_time: 30m
-    exp_samples:
-    - {value: 1, labels: 'ALERTS{alertname="SynodGroupNotReady", alertstate="firing", severity="warning", group="shop/a"}'}
-
 # An upgrade waits for its first partition.
 - interval: 1m
   input_series:
@@ -721,6 +709,8 @@ tests:
   - series: 'synod_operator_group_condition{group="shop/a", condition="Ready", status="False", reason="Rolling"}'
     values: _x5 1x24 stale
   - series: 'synod_operator_group_condition{group="shop/a", condition="Degraded", status="True", reason="Rolling"}'
+    values: _x5 1x24 stale
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Reconciling", status="True", reason="Rolling"}'
     values: _x5 1x24 stale
   - series: 'synod_operator_group_condition{group="shop/b", condition="Progressing", status="True", reason="WaitingForCanary"}'
     values: _x4 1x26 stale

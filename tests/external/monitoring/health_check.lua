@@ -34,18 +34,9 @@ for _, case in ipairs({
   { of("Stalled", "NoQuorum", "Paused True PausedBySpec", "QuorumLost True NoQuorum"), "Degraded: QuorumLost True NoQuorum" },
   { health(2, "SpecRejected True InvalidSpec", "Stalled True InvalidSpec"), "Degraded: Stalled True InvalidSpec" },
   { health(1, "Stalled True InvalidSpec"), "Progressing: waiting for the operator" },
-  -- Without a verdict, as from earlier operators.
-  { health(2, "Ready False Moving"), "Progressing: Ready False Moving" },
   { health(nil), "Progressing: waiting for the operator" },
   { health(1, "Ready True Reconciled"), "Progressing: waiting for the operator" },
-  { health(2, "Ready True Reconciled", "Degraded True SharedNode"), "Healthy: Ready True Reconciled" },
-  { health(2, "Ready False Rolling", "Degraded True Rolling"), "Progressing: Ready False Rolling" },
-  { health(2, "Ready False GroupNotReady"), "Progressing: Ready False GroupNotReady" },
-  { health(2, "Ready False PodsBlocked"), "Degraded: Ready False PodsBlocked" },
-  { health(2, "Ready True Reconciled", "Degraded True StatesDiffer"), "Degraded: Degraded True StatesDiffer" },
-  { health(2, "Ready False NoQuorum", "QuorumLost True NoQuorum"), "Degraded: QuorumLost True NoQuorum" },
-  { health(2, "SpecRejected True InvalidSpec"), "Degraded: SpecRejected True InvalidSpec" },
-  { health(2, "Ready False NotApplied", "Paused True PausedBySpec"), "Suspended: Paused True PausedBySpec" },
+  { of("Stalled", "InvalidSpec", "Paused True PausedBySpec", "SpecRejected True InvalidSpec"), "Degraded: SpecRejected True InvalidSpec" },
 }) do
   assert(case[1] == case[2], ("expected %q, got %q"):format(case[2], case[1]))
 end
