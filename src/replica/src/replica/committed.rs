@@ -11,7 +11,6 @@ use synod_types::{Error, ErrorCode, LogIndex, Monotonic};
 use crate::event::Effect;
 use crate::machine::{History, Machine, Outcome, Step, Wait, migration};
 use crate::replica::Replica;
-use crate::replica::upgrade::raise_entry;
 use crate::snapshots::replayed::Replayed;
 use crate::writes::answers::Unread;
 use crate::writes::proposals::Waiter;
@@ -129,9 +128,6 @@ impl Replica {
         match entry.kind {
             EntryKind::Membership => self.apply_membership(entry)?,
             EntryKind::Normal => {
-                // The first entry of a leader is empty. Neither it nor the raise has a timestamp.
-                let is_raise = !self.machine.is_served() && entry.data == raise_entry();
-                let has_timestamp = !entry.data.is_empty() && !is_raise;
                 let mut step = match self.machine.step(entry)? {
                     Ok(step) => step,
                     Err(fault) => return Ok(Applying::Blocked(fault)),
@@ -142,8 +138,9 @@ impl Replica {
                     self.watches.rebase();
                     self.snapshots.request();
                 }
-                // Set this even if log time did not advance: a TTL that starts with this entry counts from now.
-                if has_timestamp {
+                // Set this even if log time did not advance: a TTL that starts with this entry counts from now. The
+                // first entry of a leader is empty and has no timestamp.
+                if !entry.data.is_empty() {
                     self.last_timestamp = (self.machine.applied().time, self.clock.now());
                 }
                 if let Some(leading) = &mut self.leading {

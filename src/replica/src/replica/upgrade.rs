@@ -17,17 +17,21 @@ use bytes::Bytes;
 use prost::Message as _;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Batch, Proposal, RaiseFeatureLevel};
-use synod_types::{FeatureLevel, Term};
+use synod_types::{FeatureLevel, LogTime, Term};
 
 use crate::machine::migration;
 use crate::replica::Replica;
 
-/// The data of the entry that raises the level. It has no timestamp and fires no timer, so nothing else happens at the old level.
-/// A full volume does not hold it back, because it adds nothing to the state.
-pub(crate) fn raise_entry() -> Bytes {
+/// The data of the entry that raises the level at this log time. It fires no timer, and a full volume does not hold it back.
+///
+/// It announces the leader change, because that must happen at the old level: below level 4, a recovery or a restore relies on
+/// the next leader change to restart all leases, whose renewals might be lost.
+pub(crate) fn raise_entry(time: LogTime) -> Bytes {
     let raise = RaiseFeatureLevel { level: FeatureLevel::OLDEST_SERVED.get() };
     let proposal = Proposal { body: Some(Body::RaiseFeatureLevel(raise)), ..Proposal::default() };
-    Batch { proposals: vec![proposal], ..Batch::default() }.encode_to_vec().into()
+    let batch =
+        Batch { time_ms: time.get(), leader_change: true, proposals: vec![proposal], ..Batch::default() };
+    batch.encode_to_vec().into()
 }
 
 impl Replica {
@@ -37,7 +41,11 @@ impl Replica {
         if self.upgrade_entry.is_some_and(|(proposed_in, index)| proposed_in == term && index > applied) {
             return;
         }
-        let data = if self.machine.needs_migration() { migration::ENTRY.into() } else { raise_entry() };
+        let data = if self.machine.needs_migration() {
+            migration::ENTRY.into()
+        } else {
+            raise_entry(self.query_time())
+        };
         // A rejection, such as during a transfer, is temporary. The next flush tries again.
         if let Ok(index) = self.protocol.propose(data) {
             self.upgrade_entry = Some((term, index));

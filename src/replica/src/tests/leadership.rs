@@ -330,7 +330,7 @@ fn log_time_after_election(level: FeatureLevel, entries_at: &[Duration]) -> (u64
 /// time, so each new leader would otherwise restart every TTL.
 #[test]
 fn bug_leader_change_does_not_restart_ttls() {
-    // At the first level, the new leader begins with the raise.
+    // At the first level, the timestamp is that of the raise.
     for level in [FeatureLevel::FIRST, FeatureLevel::LATEST] {
         let (advance_ms, elapsed) = log_time_after_election(level, &[ms(0)]);
         assert!((elapsed - ms(200)..=elapsed).contains(&ms(advance_ms)), "{advance_ms} ms of {elapsed:?}");

@@ -7,6 +7,7 @@ use synod_types::{LogIndex, Term};
 
 use super::leadership::{APPEND, message, one_of_three_at};
 use super::*;
+use crate::machine::Effects;
 use crate::replica::upgrade::raise_entry;
 
 /// The log that a leader of an earlier release has written, and the state after it.
@@ -33,14 +34,18 @@ impl OldLog {
     }
 
     pub(super) fn execute(&mut self, primitive: PrimitiveId, operation: Operation) {
-        let applied = self.0.applied();
         let body = Some(Body::Command(command(primitive, operation)));
         let proposals = vec![Proposal { body, ..Proposal::default() }];
-        let data =
-            Batch { time_ms: applied.time.get(), proposals, ..Batch::default() }.encode_to_vec().into();
-        let entry = Entry { term: Term(1), index: applied.log_index.next(), kind: EntryKind::Normal, data };
-        let effects = self.0.apply(&entry).unwrap();
+        let effects =
+            self.append(Batch { time_ms: self.0.applied().time.get(), proposals, ..Batch::default() });
         assert!(effects.outcomes[0].result.is_ok(), "{effects:?}");
+    }
+
+    fn append(&mut self, batch: Batch) -> Effects {
+        let index = self.0.applied().log_index.next();
+        let entry =
+            Entry { term: Term(1), index, kind: EntryKind::Normal, data: batch.encode_to_vec().into() };
+        self.0.apply(&entry).unwrap()
     }
 
     /// Starts a replica of this version from the state. It does not lead yet.
@@ -69,6 +74,32 @@ fn leader_raises_only_a_level_that_is_not_served_and_keeps_the_data() {
         // Every leader begins with an empty entry, and announces itself in another one.
         assert_eq!(status.applied.get() - before, 2 + u64::from(level != raised), "level {level}");
         assert_eq!(partition.count(counter), Ok(1));
+    }
+}
+
+/// Below level 4, a recovery leaves no mark that renewals might be lost. It relies on the restart.
+#[test]
+fn leases_of_level_3_restart_with_the_leader_that_raises_it() {
+    let mut log = OldLog::at(FeatureLevel(3));
+    let primitive = log.create(PrimitiveKind::Lock, "l");
+    let acquire = lock::AcquireRequest {
+        request_id: "holder".into(),
+        mode: lock::Mode::Write.into(),
+        lease_ms: Some(60_000),
+        ..Default::default()
+    };
+    log.execute(primitive, Operation::LockAcquire(acquire));
+    log.append(Batch { time_ms: log.0.applied().time.get() + 58_000, ..Batch::default() });
+
+    let mut partition = log.start();
+    partition.run_until_leading();
+    let operation = Some(query::Operation::LockGet(Default::default()));
+    let query = Query { primitive: primitive.get(), operation, ..Default::default() };
+    for (wait_ms, holders) in [(59_000, 1), (2_000, 0)] {
+        partition.run(ms(wait_ms));
+        let machine = partition.replica.machine();
+        let response = synod_primitives::query(machine.store(), machine.query_environment(), &query);
+        assert_eq!(lock::GetResponse::decode(response.unwrap().unwrap()).unwrap().holders.len(), holders);
     }
 }
 
@@ -104,8 +135,10 @@ fn leader_holds_requests_until_the_raise_is_applied() {
     partition.run(ms(100));
     assert!(!partition.replica.machine().is_served());
     assert!(partition.replies.is_empty(), "{:?}", partition.replies);
-    let logged = partition.writes.iter().flat_map(|write| &write.entries).map(|entry| entry.data.clone());
-    assert_eq!(Vec::from_iter(logged), [raise_entry()]);
+    let logged: Vec<_> = partition.writes.iter().flat_map(|write| &write.entries).collect();
+    let [raise] = logged[..] else { panic!("not only the raise is logged: {logged:?}") };
+    let time = LogTime(Batch::decode(raise.data.clone()).unwrap().time_ms);
+    assert_eq!(raise.data, raise_entry(time));
 
     partition.disk_works = true;
     partition.flush();
@@ -126,7 +159,8 @@ fn follower_serves_reads_only_after_the_raise() {
 
     let late = partition.send(get(counter, Consistency::Sequential, 0));
     let Input::Message(empty) = message(2, APPEND, 2) else { panic!("not a message") };
-    let raise = Entry { term: Term(2), index: LogIndex(2), kind: EntryKind::Normal, data: raise_entry() };
+    let data = raise_entry(LogTime(2_000_000));
+    let raise = Entry { term: Term(2), index: LogIndex(2), kind: EntryKind::Normal, data };
     let append =
         Message { index: LogIndex(1), log_term: Term(1), commit: LogIndex(2), entries: vec![raise], ..empty };
     partition.input(Input::Message(append));

@@ -13,16 +13,16 @@ use super::{Check, Violation};
 
 const INVARIANT: &str = "served level";
 
-/// Checks an entry that is committed after this state. At an old level, only the raise can change the state machine.
+/// Checks an entry that is committed after this state. At an old level, it can execute only the raise.
 pub(in crate::sim) fn check_entry(before: &Machine, entry: &Entry) -> Check {
     let level = before.configuration().feature_level;
     if level >= FeatureLevel::OLDEST_SERVED || entry.kind == EntryKind::Membership || entry.data.is_empty() {
         return Ok(());
     }
     let body = Some(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: FeatureLevel::OLDEST_SERVED.get() }));
-    let raise = Batch { proposals: vec![Proposal { body, ..Proposal::default() }], ..Batch::default() };
+    let raise = Proposal { body, ..Proposal::default() };
     let found = Batch::decode(entry.data.clone());
-    if found.as_ref().is_ok_and(|batch| *batch == raise) {
+    if found.as_ref().is_ok_and(|batch| batch.timers_max == 0 && batch.proposals == [raise]) {
         return Ok(());
     }
     Err(Violation::new(INVARIANT, format!("entry {} is executed at level {level}: {found:?}", entry.index)))

@@ -48,9 +48,8 @@ impl Timers {
             return Ok(());
         }
         let earlier = before.and_then(|before| self.stamped.get(&before).copied());
-        let batch =
-            if entry.kind == EntryKind::Normal { Batch::decode(entry.data.clone()).ok() } else { None };
-        let batch = batch.filter(|batch| batch.time_ms != 0);
+        let has_time = entry.kind == EntryKind::Normal && !entry.data.is_empty();
+        let batch = if has_time { Batch::decode(entry.data.clone()).ok() } else { None };
         // An entry without a timestamp does not change log time.
         let stamp = batch.map(|batch| (now, LogTime(batch.time_ms))).or(earlier);
         let Some((_, time)) = stamp else { return Ok(()) };
