@@ -94,7 +94,7 @@ func TestLostResponseUsesUpNoDelivery(t *testing.T) {
 	expect.OK(seen.Ack(ctx))
 }
 
-func TestAnswersAndTracesNeedNoRecords(t *testing.T) {
+func TestAnswersOfTracedJobAcceptExtremeArguments(t *testing.T) {
 	defer expect.Run(t)
 	ctx, client := start(t, synod.WithHook(func(context.Context, synod.Operation) (string, func(error)) {
 		return "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", nil
