@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::Context as _;
 use synod_api::v1alpha1::PullPolicy;
 use synod_operator::kubernetes::{
-    AccessMode, ClusterSettings, ControllerTls, MetricsClients, Options, Settings, {self},
+    AccessMode, ClusterSettings, ControllerTls, MetricsClients, Settings, {self},
 };
 use tokio::signal::unix::SignalKind;
 
@@ -103,15 +103,14 @@ struct Cluster {
 
 impl Cluster {
     fn settings(self) -> ClusterSettings {
-        let mut settings = ClusterSettings::default();
-        settings.image_pull_policy = self.image_pull_policy;
-        settings.image_pull_secrets = self.image_pull_secrets;
-        settings.image_pull_secrets.retain(|name| !name.is_empty());
-        settings.assigns_user_ids = self.openshift;
-        settings.domain = self.cluster_domain;
-        settings.controller_dns_names = self.controller_dns_names;
-        settings.metrics_clients = self.metrics_clients.unwrap_or_default();
-        settings
+        ClusterSettings {
+            image_pull_policy: self.image_pull_policy,
+            image_pull_secrets: self.image_pull_secrets.into_iter().filter(|name| !name.is_empty()).collect(),
+            assigns_user_ids: self.openshift,
+            domain: self.cluster_domain,
+            controller_dns_names: self.controller_dns_names,
+            metrics_clients: self.metrics_clients.unwrap_or_default(),
+        }
     }
 }
 
@@ -165,9 +164,6 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
         console_listen,
         concurrency,
     } = arguments;
-    let mut options = Options::default();
-    options.cluster = cluster.settings();
-    options.console_listen = console_listen;
     let settings = Settings {
         identity: name,
         lease_namespace: namespace,
@@ -184,7 +180,9 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
         },
         atomix_2019_controller_listen,
         health_listen,
+        console_listen,
         concurrency,
+        cluster: cluster.settings(),
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
@@ -197,6 +195,6 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
                 () = interrupt.recv() => tracing::info!("received SIGINT, stopping"),
             }
         };
-        Ok(kubernetes::run_with(settings, options, Box::pin(stop)).await?)
+        Ok(kubernetes::run(settings, Box::pin(stop)).await?)
     })
 }

@@ -60,7 +60,7 @@ impl View {
         if candidate == self.unnamed { String::new() } else { candidate }
     }
 
-    async fn term(&mut self, Found { id, leader, queue }: Found) -> Option<Term> {
+    async fn term(&mut self, Found { id, leader, queue, .. }: Found) -> Option<Term> {
         let leader = self.to_client(leader.unwrap_or_default());
         let candidates = queue.into_iter().map(|candidate| self.to_client(candidate)).collect();
         Some(Term { term: self.last.report(&self.stored, id.get()).await, leader, candidates })

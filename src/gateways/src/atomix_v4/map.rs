@@ -93,7 +93,7 @@ fn operate(transaction: Transaction, operation: Operation) -> Result<Transaction
 }
 
 /// The result of an operation, in the form for its type.
-fn result(kind: &What, TransactionResult { version, previous }: TransactionResult) -> CommitResult {
+fn result(kind: &What, TransactionResult { version, previous, .. }: TransactionResult) -> CommitResult {
     let (version, previous) = (version.unwrap_or_default().get(), previous.map(versioned));
     let result = match kind {
         What::Put(_) => Done::Put(commit_response::Put { version, prev_value: previous }),

@@ -59,7 +59,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use synod_node::{ClientAccess, GatewayRoutes, Node, Primitives, StartError};
+use synod_node::{ClientAccess, GatewayRoutes, Node, StartError};
 use synod_proto::etcd::etcdserverpb::auth_server::AuthServer;
 use synod_proto::etcd::etcdserverpb::cluster_server::ClusterServer;
 use synod_proto::etcd::etcdserverpb::kv_server::KvServer;
