@@ -149,7 +149,7 @@ pub(super) enum Verb {
     Resume,
     /// Return dead letters to the queue; exit code 3 if an ID does not exist.
     Redrive {
-        /// IDs that `failed` has printed [default: all dead letters].
+        /// IDs that `failed` has printed, or the numbers in the field id of its JSON [default: all dead letters].
         ids: Vec<String>,
         /// Remove the dead letters instead.
         #[arg(long)]

@@ -26,15 +26,21 @@ pub(super) async fn run(
     })
 }
 
-/// `id` is the ID of a message, or the number of a dead letter. Returns whether there was such a dead letter.
+/// Returns whether there was such a dead letter.
 async fn redrive_one(queue: &Queue, id: &str, discard: bool) -> synod_client::Result<bool> {
-    let number = match queue.job(id).await? {
-        Some(job) => job.dead_letter_id,
-        None => id.parse().ok(),
-    };
-    let Some(number) = number else { return Ok(false) };
+    let Some(number) = number_of(queue, id).await? else { return Ok(false) };
     // Unlike the ID of the message, this one finds nothing after another client has retried the message.
     let dead_id = dead_letter_job_id(number);
     let previous = if discard { queue.cancel(&dead_id).await? } else { queue.retry(&dead_id).await? };
     Ok(previous.is_some())
+}
+
+/// Returns the number of a dead letter. `id` is `@dead-NUMBER`, the ID of its message, or else the plain number.
+async fn number_of(queue: &Queue, id: &str) -> synod_client::Result<Option<u64>> {
+    // To look such an ID up, the client would list all dead letters.
+    if let Some(number) = id.strip_prefix("@dead-").and_then(|digits| digits.parse().ok()) {
+        return Ok(Some(number));
+    }
+    let of_message = queue.job(id).await?.and_then(|job| job.dead_letter_id);
+    Ok(of_message.or(id.parse().ok()))
 }
