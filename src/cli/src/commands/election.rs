@@ -105,7 +105,7 @@ impl Term {
 }
 
 impl From<ElectionTerm> for Term {
-    fn from(ElectionTerm { id, leader, queue }: ElectionTerm) -> Self {
+    fn from(ElectionTerm { id, leader, queue, .. }: ElectionTerm) -> Self {
         Self { term: id.get(), leader, queue }
     }
 }
@@ -228,8 +228,10 @@ mod tests {
 
     #[test]
     fn term_is_printed_as_line_or_rows() {
-        let term =
-            ElectionTerm { id: Fence(3), leader: Some("a".into()), queue: vec!["b".into(), "c d".into()] };
+        let mut term = ElectionTerm::default();
+        term.id = Fence(3);
+        term.leader = Some("a".into());
+        term.queue = vec!["b".into(), "c d".into()];
         assert_eq!(report(term.clone()).text, "term 3 leader a b \"c d\"");
         assert_eq!(report(ElectionTerm::default()).text, "term 0 leader -");
         let rows: Vec<_> = Term::from(term).rows().iter().map(Row::cells).collect();

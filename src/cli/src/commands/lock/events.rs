@@ -24,7 +24,10 @@ pub(crate) struct Record {
 }
 
 pub(crate) fn report(change: LockChange) -> Report<Record> {
-    let LockChange { request_id, event } = change;
+    report_event(change.request_id, change.event)
+}
+
+fn report_event(request_id: String, event: LockEvent) -> Report<Record> {
     let details = match event {
         LockEvent::Queued { ahead } => Record { event: "queued", ahead: Some(ahead), ..Record::default() },
         LockEvent::Granted { fence, mode: held, session, .. } => Record {
@@ -89,7 +92,7 @@ mod tests {
 
     #[test]
     fn event_is_printed_as_one_line() {
-        let line = |event| report(LockChange { request_id: "r1".into(), event }).text;
+        let line = |event| report_event("r1".into(), event).text;
         assert_eq!(line(LockEvent::Queued { ahead: 2 }), "queued r1 ahead 2");
         let fence = Fence(7);
         assert_eq!(line(LockEvent::Released { fence }), "released r1 fence 7");
