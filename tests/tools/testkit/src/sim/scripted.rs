@@ -300,6 +300,7 @@ pub(super) fn plan(scenario: Scenario) -> Plan {
         protocol: scenario.protocol,
         accept_quorum: 0,
         level: None,
+        old_level: None,
         partition: 0,
         partitions: 1,
         replicas: scenario.replicas,

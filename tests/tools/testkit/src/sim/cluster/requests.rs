@@ -14,7 +14,6 @@ use super::Cluster;
 use crate::sim::direct::{Purpose, Target};
 use crate::sim::invariants::Check;
 use crate::sim::operations::creation;
-use crate::sim::workload::APPLICATION;
 
 const INVARIANT: &str = "requests";
 

@@ -88,7 +88,6 @@ fn ceiling(operation: &Operation, limits: &Limits) -> Option<u64> {
         | Operation::MapPut(_)
         | Operation::MapInsert(_)
         | Operation::SetAdd(_)
-        | Operation::LockAcquire(_)
         | Operation::MultimapAdd(_)
         | Operation::HashSet(_)
         | Operation::ListInsert(_)
