@@ -10,6 +10,7 @@ use synod_harness::{Bootstrap, Certificates, Contact, GROUP, endpoint, eventuall
 use synod_node::{Config, Node};
 use synod_proto::admin::v1::TransferLeadershipRequest;
 use synod_proto::types::v1::Limits;
+use synod_types::FeatureLevel;
 use tempfile::TempDir;
 use tokio::runtime::Handle;
 
@@ -56,8 +57,13 @@ impl Group {
         }
         let limits = Some(Limits { history_bytes: RECENT_BYTES, ..Limits::default() });
         let bootstrapped_ms = UNIX_EPOCH.elapsed().unwrap().as_secs() * 1_000;
-        let settings =
-            Bootstrap { partitions, limits, bootstrapped_ms, is_first_level: true, ..Bootstrap::default() };
+        let settings = Bootstrap {
+            partitions,
+            limits,
+            bootstrapped_ms,
+            feature_level: FeatureLevel::OLDEST_SERVED,
+            ..Bootstrap::default()
+        };
         join_all((0..partitions).map(|partition| bootstrap(&settings, &contacts, partition))).await;
         Self { nodes, ca, _dir: dir }
     }

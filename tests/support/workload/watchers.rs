@@ -99,7 +99,7 @@ async fn take<C>(
 async fn watch_counter(id: PrimitiveId, mut stream: EventStream<CounterChange>, mut goals: Goals) -> i64 {
     let (mut value, mut position) = (0, 0);
     while let Some(event) = take(&mut stream, &mut goals, |goal| goal.increments[&id] <= value).await {
-        assert_eq!(event.change, CounterChange { previous: value, value: value + 1 }, "{event:?}");
+        assert_eq!((event.change.previous, event.change.value), (value, value + 1), "{event:?}");
         assert!(event.position.get() > position, "after position {position}: {event:?}");
         (value, position) = (event.change.value, event.position.get());
     }
