@@ -52,18 +52,18 @@ impl Arguments {
         if let (Some(dir), Some(_)) = (&self.etcd_tls_dir, self.etcd_listen) {
             synod_node::check_tls_dir(dir).context("--etcd-tls-dir")?;
         }
-        let mut settings = Settings::default();
-        settings.tls_dir = self.etcd_tls_dir.clone();
-        settings.progress_interval = Duration::from_millis(self.etcd_progress_interval_ms);
-        settings.allowed_origins = self.etcd_allowed_origins.clone();
-        settings.access = self.etcd_access.or(has_tls.then_some(self.client_access)).map(Into::into);
-        settings.plain_text = self.etcd_plain_text;
-        settings.advertise_urls = self.etcd_advertise_urls.clone();
-        settings.public_member_list = self.etcd_public_member_list;
-        settings.await_import = self.etcd_await_import;
-        settings.first_revision = self.first_revision();
-        settings.binds_late = has_group_file || self.etcd_await_import;
-        Ok(settings)
+        Ok(Settings {
+            tls_dir: self.etcd_tls_dir.clone(),
+            progress_interval: Duration::from_millis(self.etcd_progress_interval_ms),
+            allowed_origins: self.etcd_allowed_origins.clone(),
+            access: self.etcd_access.or(has_tls.then_some(self.client_access)).map(Into::into),
+            plain_text: self.etcd_plain_text,
+            advertise_urls: self.etcd_advertise_urls.clone(),
+            public_member_list: self.etcd_public_member_list,
+            await_import: self.etcd_await_import,
+            first_revision: self.first_revision(),
+            binds_late: has_group_file || self.etcd_await_import,
+        })
     }
 
     const fn first_revision(&self) -> FirstRevision {
