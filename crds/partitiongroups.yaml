@@ -454,7 +454,7 @@ spec:
                 description: 'Whether each StatefulSet has a PodDisruptionBudget. Use false only if the cluster forbids them: a drain can then evict a majority of the replicas at once. `synod dev` ignores it. Defaults to true.'
                 type: boolean
               durability:
-                description: 'Deprecated, and has no effect: a write is always on the disks of a quorum before it is acknowledged. Must be `Quorum` if it is set.'
+                description: 'Has no effect: a write is always on the disks of a quorum before it is acknowledged. Must be `Quorum` if it is set.'
                 enum:
                 - Quorum
                 type: string
@@ -514,7 +514,7 @@ spec:
                     description: Whether clients can list the members without a password while users are enabled, as Patroni 3.0 requires. Replicas restart when this changes. Defaults to false.
                     type: boolean
                   revisionsByClock:
-                    description: Whether the revisions of a new keyspace start at a number derived from the time, and not at 1. A group that is created again then repeats no revision. By default, they do from feature level 6 on, but an import keeps the revisions of its source. True also applies to an import, and requires feature level 4. Replicas restart when this changes.
+                    description: Whether the revisions of a new keyspace start at a number derived from the time, and not at 1. A group that is created again then repeats no revision. By default, they do from feature level 6 on, but an import keeps the revisions of its source. True also applies to an import. Replicas restart when this changes.
                     type: boolean
                   tlsSecretName:
                     description: Name of a Secret with `tls.crt`, `tls.key` and `ca.crt` for the etcd port only, for example those of an existing etcd. The port accepts each client certificate that `ca.crt` has signed, and its common name is the etcd user. Replicas load new content without a restart, and restart when the name changes. Defaults to the certificates of the group.
@@ -530,7 +530,7 @@ spec:
                   message: 'an import keeps the revisions of its source: remove revisionsByClock or awaitImport'
                   rule: '!(has(self.awaitImport) && self.awaitImport && has(self.revisionsByClock) && self.revisionsByClock)'
               featureLevel:
-                description: Highest feature level to which the operator raises the partitions. At least 1. Defaults to the highest level that all replicas support. Set it to the current level before an upgrade to keep a rollback possible. A level is never lowered.
+                description: Highest feature level to which the operator raises the partitions. A number below 5 counts as 5. Defaults to the highest level that all replicas support. Set it to the current level before an upgrade to keep a rollback possible. A level is never lowered.
                 maximum: 1000
                 minimum: 1
                 type: integer
@@ -541,7 +541,7 @@ spec:
                 description: Limits of each partition. They can change on a running group.
                 properties:
                   applicationBytes:
-                    description: 'Maximum size of the primitives of each application on each partition, in bytes: in memory and on disk. Beyond it, writes of that application that add data are rejected; reads and deletes continue. 1048576 (1 MiB) to 1099511627776 (1 TiB). Requires feature level 5. Defaults to no limit. Can have a unit, for example `64Ki` or `100MB`.'
+                    description: 'Maximum size of the primitives of each application on each partition, in bytes: in memory and on disk. Beyond it, writes of that application that add data are rejected; reads and deletes continue. 1048576 (1 MiB) to 1099511627776 (1 TiB). Defaults to no limit. Can have a unit, for example `64Ki` or `100MB`.'
                     maximum: 1099511627776
                     minimum: 1048576
                     pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
@@ -573,7 +573,7 @@ spec:
                     - message: 'the size is out of range: use 64 to 64Ki'
                       rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 64.0 && n <= 65536.0)
                   messageBytes:
-                    description: Maximum size of the messages of all streams and queues of each partition, in bytes. They are on disk, not in memory. 1048576 (1 MiB) to 1099511627776 (1 TiB). Requires feature level 3. Takes precedence over `objectBytes` and `storage.size`, which the limit follows by default. Can have a unit, for example `64Ki` or `100MB`.
+                    description: Maximum size of the messages of all streams and queues of each partition, in bytes. They are on disk, not in memory. 1048576 (1 MiB) to 1099511627776 (1 TiB). Takes precedence over `objectBytes` and `storage.size`, which the limit follows by default. Can have a unit, for example `64Ki` or `100MB`.
                     maximum: 1099511627776
                     minimum: 1048576
                     pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
@@ -609,7 +609,7 @@ spec:
                     - message: 'the size is out of range: use 4Mi to 256Mi'
                       rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 4194304.0 && n <= 268435456.0)
                   sessionResults:
-                    description: 'Deprecated, and has no effect: use `sessionResultBytes`. 16 to 1000000.'
+                    description: 'Has no effect: use `sessionResultBytes`. 16 to 1000000.'
                     maximum: 1000000
                     minimum: 16
                     type: integer
@@ -2195,9 +2195,6 @@ spec:
             - fieldPath: .etcd.access
               message: 'client certificates need TLS, and the group has none: use Open, or set tlsSecretName'
               rule: '!has(self.etcd) || !has(self.etcd.access) || self.etcd.access != ''Certificate'' || has(self.etcd.tlsSecretName) || self.security.tls.type != ''PlainText'''
-            - fieldPath: .etcd.revisionsByClock
-              message: 'this field needs feature level 4: remove it, or raise featureLevel'
-              rule: '!has(self.etcd) || !has(self.etcd.revisionsByClock) || !self.etcd.revisionsByClock || !has(self.featureLevel) || self.featureLevel >= 4'
           status:
             default:
               observedGeneration: -1
