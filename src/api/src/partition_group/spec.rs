@@ -3,7 +3,7 @@
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use synod_types::FeatureLevel;
+use synod_types::{FeatureLevel, PastFeature};
 
 use super::backup_rules::{identity_is_named, restore_needs_new_group};
 use super::rules::{
@@ -307,9 +307,14 @@ impl PartitionGroupSpec {
     pub fn feature_level_warning(&self) -> Option<String> {
         let oldest = FeatureLevel::OLDEST_SERVED;
         let level = self.feature_level.filter(|level| FeatureLevel(*level) < oldest)?;
-        Some(format!(
-            "level {level} cannot be held, because each partition rises to level {oldest}: set the field to {oldest}, or remove it"
-        ))
+        let restores =
+            self.bootstrap.is_some() || self.backup.as_ref().is_some_and(|backup| backup.restore_if_exists);
+        let next = if restores && FeatureLevel(level) < PastFeature::Epochs.level() {
+            "it only gives a restore the old numbering of revisions, so remove the field when the group is ready".to_owned()
+        } else {
+            format!("set the field to {oldest}, or remove it")
+        };
+        Some(format!("level {level} cannot be held, because each partition rises to level {oldest}: {next}"))
     }
 }
 

@@ -111,3 +111,13 @@ fn feature_level_below_the_oldest_served_one_is_valid_holds_that_one_and_gets_a_
         assert_eq!(group.spec.feature_level_max(), Some(synod_types::FeatureLevel(held)));
     }
 }
+
+#[test]
+fn level_that_selects_the_numbering_of_a_restore_must_be_removed_only_afterward() {
+    for (level, advice) in [(3, "when the group is ready"), (4, "or remove it")] {
+        let bootstrap = serde_json::json!({"fromBackup": {"source": {"url": "file:///a"}}});
+        let spec = serde_json::json!({"partitions": 1, "featureLevel": level, "bootstrap": bootstrap});
+        let spec: crate::v1alpha1::PartitionGroupSpec = serde_json::from_value(spec).unwrap();
+        assert!(spec.feature_level_warning().unwrap().ends_with(advice), "{level}");
+    }
+}

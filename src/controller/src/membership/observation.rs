@@ -411,7 +411,8 @@ impl Running {
             state_pressure: limits.as_ref().map_or_else(StatePressure::default, |limits| {
                 StatePressure::of(replica.state_bytes.saturating_add(replica.neighbor_state_bytes), limits)
             }),
-            // Older nodes lack some limits, which then have their defaults.
+            // A limit that a node does not know counts as its default. Otherwise, the planner would set it again and again, and
+            // that would block the update of a held group to 0.1.3.
             limits: replica.limits.zip(limits).map(|(reported, known)| {
                 let WireLimits { message_bytes, application_bytes, .. } = reported;
                 Box::new(WireLimits { message_bytes, application_bytes, ..(&known).into() })

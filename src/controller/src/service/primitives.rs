@@ -266,23 +266,16 @@ impl GroupClient {
     ) -> Result<(Vec<(PartitionId, Description)>, bool), Error> {
         let share = max / self.slots.partitions().max(1) as usize;
         let on_each = (0..self.slots.partitions()).map(PartitionId).map(|partition| async move {
-            let (mut primitives, mut page, mut with_usage) = (Vec::new(), 0, with_usage);
+            let mut primitives = Vec::new();
+            let mut page = 0;
             loop {
                 let describe =
                     Describe { application: application.to_owned(), name: String::new(), page, with_usage };
                 let operation = Some(Read::Describe(describe));
                 let query = PrimitiveQuery { operation, ..Default::default() }.encode_to_vec().into();
                 let body = Query { consistency: Consistency::Linearizable as i32, seen_index: 0, query };
-                let response: DescribeResponse = match self.call(partition, request::Body::Query(body)).await
-                {
-                    // The node is too old to count.
-                    Err(error)
-                        if error.code() == ErrorCode::NotSupported && std::mem::take(&mut with_usage) =>
-                    {
-                        continue;
-                    }
-                    response => decoded(response?)?,
-                };
+                let response: DescribeResponse =
+                    decoded(self.call(partition, request::Body::Query(body)).await?)?;
                 primitives.extend(response.primitives.into_iter().map(|found| (partition, found)));
                 let is_complete = response.next_page <= page;
                 if is_complete || primitives.len() >= share {
