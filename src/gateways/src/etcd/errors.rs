@@ -1,11 +1,42 @@
 //! The errors of etcd. Clients compare the messages, so they are exact.
 
+use std::fmt;
+use std::sync::Arc;
+
 use synod_types::{Error, ErrorCode, Reason};
 use tonic::{Code, Status};
 
-const TIMED_OUT: &str = "request timed out";
-const LEADER_LOST: &str = "request timed out, possibly due to previous leader failure";
 const LEADER_CHANGED: &str = "leader changed";
+
+/// Why the outcome of a request is unknown. It is the source of its status, which is not sent to the client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum UnknownOutcome {
+    TimedOut,
+    LeaderLost,
+}
+
+impl UnknownOutcome {
+    fn of(status: &Status) -> Option<Self> {
+        std::error::Error::source(status)?.downcast_ref::<Self>().copied()
+    }
+
+    fn into_status(self) -> Status {
+        let mut status = etcd(Code::Unavailable, &self.to_string());
+        status.set_source(Arc::new(self));
+        status
+    }
+}
+
+impl fmt::Display for UnknownOutcome {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::TimedOut => "request timed out",
+            Self::LeaderLost => "request timed out, possibly due to previous leader failure",
+        })
+    }
+}
+
+impl std::error::Error for UnknownOutcome {}
 
 /// The error of etcd for a reason that the state machine of the keyspace reports.
 fn of_keyspace(reason: Reason) -> Option<Status> {
@@ -64,12 +95,12 @@ pub(super) fn draining() -> Status {
 
 /// Whether the leader has failed before it responded to a write.
 pub(super) fn has_lost_leader(status: &Status) -> bool {
-    status.message().strip_prefix("etcdserver: ") == Some(LEADER_LOST)
+    UnknownOutcome::of(status) == Some(UnknownOutcome::LeaderLost)
 }
 
 /// Whether a write with this error might have been executed.
 pub(super) fn may_have_happened(status: &Status) -> bool {
-    matches!(status.message().strip_prefix("etcdserver: "), Some(TIMED_OUT | LEADER_LOST))
+    UnknownOutcome::of(status).is_some()
 }
 
 /// The call is not supported, and why.
@@ -84,12 +115,12 @@ pub(super) fn status(error: Error) -> Status {
         return status;
     }
     match error.code() {
-        ErrorCode::Timeout => etcd(Code::Unavailable, TIMED_OUT),
+        ErrorCode::Timeout => UnknownOutcome::TimedOut.into_status(),
         ErrorCode::Unavailable if reason == Some(Reason::WriteInProgress) => {
-            etcd(Code::Unavailable, TIMED_OUT)
+            UnknownOutcome::TimedOut.into_status()
         }
         ErrorCode::NotLeader | ErrorCode::Unavailable if error.may_have_happened() => {
-            etcd(Code::Unavailable, LEADER_LOST)
+            UnknownOutcome::LeaderLost.into_status()
         }
         // A node that has lost its disk gets its partitions back one by one.
         ErrorCode::NotLeader | ErrorCode::Unavailable | ErrorCode::WrongPartition => {
@@ -122,6 +153,23 @@ pub(super) fn status(error: Error) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unknown_outcome_follows_from_the_error_and_not_from_the_text() {
+        for (error, is_unknown, is_leader_lost) in [
+            (Error::ambiguous(ErrorCode::Timeout, "late"), true, false),
+            (Reason::WriteInProgress.error("wait"), true, false),
+            (Error::ambiguous(ErrorCode::NotLeader, "no response"), true, true),
+            (Error::new(ErrorCode::NotLeader, "no leader"), false, false),
+        ] {
+            let converted = status(error);
+            assert_eq!(may_have_happened(&converted), is_unknown, "{converted}");
+            assert_eq!(has_lost_leader(&converted), is_leader_lost, "{converted}");
+            let same_text = Status::new(converted.code(), converted.message());
+            assert!(!may_have_happened(&same_text), "{same_text}");
+            assert!(!has_lost_leader(&same_text), "{same_text}");
+        }
+    }
 
     #[test]
     fn errors_have_the_exact_text_of_etcd() {
