@@ -100,6 +100,9 @@ async fn redrive_takes_the_ids_of_dead_letters_and_leaves_other_messages_alone()
     }
     let others = synod.run(&words("queue redrive jobs running retrying ready missing --discard")).await;
     assert!(others.code == 3 && others.err.contains("running, retrying, ready, missing"), "{others:?}");
+    let unknown = synod.run(&words("queue redrive jobs missing")).await;
+    let expected = "error: not among the dead letters: missing\nhint: `synod queue failed` lists their IDs\n";
+    assert_eq!((unknown.code, unknown.err.as_str()), (3, expected));
 
     let failed = synod.json(&words("queue failed jobs")).await;
     // A dead letter without an ID is listed under such a name.

@@ -22,7 +22,7 @@ async fn bulk_deletions_report_their_count() {
         ("", "multimap clear u", "", "1 key"),
         ("hash set h a x=1 y=2; hash set h b x=1 y=2", "hash delete h a", "", "2 fields"),
         ("", "hash clear h", "", "1 key"),
-        ("queue push q a", "queue redrive q --discard", "", "0 failed messages"),
+        ("queue push q a", "queue redrive q --discard", "", "0 dead letters"),
         ("", "queue clear q", "", "1 message"),
         ("stream publish t a 1", "stream purge t", "1\n", "1 message"),
         ("keyspace put k a 1; keyspace put k b 1", "keyspace delete k --prefix a", "", "1 key"),

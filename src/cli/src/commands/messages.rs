@@ -195,7 +195,9 @@ struct Moved {
 }
 
 /// Redrives failed messages one by one, and prints their number. Fails after that if some of them do not exist.
+/// `noun` names one of them.
 pub(super) async fn redrive_each<Id: Display>(
+    noun: &str,
     ids: &[Id],
     discard: bool,
     redrive: impl AsyncFn(&Id) -> Result<bool>,
@@ -207,23 +209,27 @@ pub(super) async fn redrive_each<Id: Display>(
             Ok(true) => moved += 1,
             Ok(false) => missing.push(id.to_string()),
             Err(failure) => {
-                return Err(Failure {
-                    message: format!("message {id}, after {moved} others: {}", failure.message),
-                    ..failure
-                });
+                let progress = if moved == 0 { String::new() } else { format!(", after {moved} others") };
+                let message = format!("{noun} {id}{progress}: {}", failure.message);
+                return Err(Failure { message, ..failure });
             }
         }
     }
-    print_redriven(moved, discard, printing)?;
+    print_redriven(noun, moved, discard, printing)?;
     if missing.is_empty() {
         return Ok(());
     }
-    Err(Failure::not_found(format!("not among the failed messages: {}", missing.join(", "))))
+    Err(Failure::not_found(format!("not among the {noun}s: {}", missing.join(", "))))
 }
 
-pub(super) fn print_redriven(moved: u64, discard: bool, printing: Printing) -> Result<(), Failure> {
+pub(super) fn print_redriven(
+    noun: &str,
+    moved: u64,
+    discard: bool,
+    printing: Printing,
+) -> Result<(), Failure> {
     if discard {
-        removed::report_count(moved, "failed message");
+        removed::report_count(moved, noun);
     }
     printing.printer().result(&Moved { moved }, "")
 }

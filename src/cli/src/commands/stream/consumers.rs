@@ -294,7 +294,7 @@ impl Verb {
                         consumer.redrive(sequence).await
                     }
                 };
-                messages::redrive_each(&sequences, discard, redrive, printing).await
+                messages::redrive_each("failed message", &sequences, discard, redrive, printing).await
             }
         }
     }
