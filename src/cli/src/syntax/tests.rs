@@ -124,7 +124,7 @@ fn every_configure_can_merge_and_unset() {
 fn every_text_argument_is_data_or_a_name() {
     let names =
         ["name", "key", "keys", "field", "fields", "entry", "object", "subject", "consumer", "candidate"];
-    let others = ["other", "others", "destination", "operations", "id"];
+    let others = ["other", "others", "destination", "operations", "id", "ids"];
     for_each_verb(|noun, verb, _| {
         for arg in
             verb.get_positionals().filter(|arg| arg.get_value_parser().type_id() == TypeId::of::<String>())
