@@ -410,7 +410,7 @@ async fn start_drivers(cluster: &HostCluster) -> Vec<Driver> {
 }
 
 #[test]
-#[ignore = "needs the SDKs of the release: run tests/system/processes/upgrade"]
+#[ignore = "needs the last release"]
 fn sdks_of_release_work_through_a_rolling_upgrade() {
     run_on_release(FeatureLevel(5), async |cluster| {
         let drivers = start_drivers(cluster).await;
@@ -430,7 +430,7 @@ fn sdks_of_release_work_through_a_rolling_upgrade() {
 /// This tests the Rust client of the release with every type. The release cannot read a backup of the latest level, so the
 /// pages with backups are missing.
 #[tokio::test]
-#[ignore = "needs the program of the release: run tests/system/processes/upgrade"]
+#[ignore = "needs the last release"]
 async fn program_of_release_runs_its_manual_with_current_nodes() {
     let program = format!("{} ", release().display());
     let mut problems = Vec::new();

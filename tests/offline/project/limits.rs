@@ -43,7 +43,7 @@ fn page_lists_every_limit_of_the_spec_with_default_and_range() {
     let defaults = serde_json::to_value(defaults.unwrap().limits).unwrap();
     for (name, field) in fields {
         let description = field["description"].as_str().unwrap();
-        if description.contains("Deprecated") {
+        if description.starts_with("Has no effect") {
             continue;
         }
         let row = rows.get(name.as_str()).unwrap_or_else(|| panic!("{name} is missing in limits.md"));

@@ -7,9 +7,7 @@ use std::collections::BTreeSet;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use syn::punctuated::Punctuated;
-use syn::visit::{
-    Visit, {self},
-};
+use syn::visit::{self, Visit};
 use syn::{
     Attribute, ExprPath, Ident, ImplItemFn, ItemFn, ItemImpl, ItemMod, Macro, PatTupleStruct, Path, Token,
 };

@@ -31,8 +31,9 @@ fn no_library_skips_tests_that_it_has() {
 }
 
 /// The reasons to ignore a test at every effort, each with the part of a name by which CI selects such tests.
-const NEEDS: [(&str, &str); 4] = [
+const NEEDS: [(&str, &str); 5] = [
     ("needs ETCD", "real_etcd"),
+    ("needs the last release", "_of_release_"),
     ("needs IPv6", "ipv6"),
     ("needs ETCD and the full effort", ""),
     ("needs the local cluster", ""),

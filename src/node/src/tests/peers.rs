@@ -227,7 +227,7 @@ async fn invalid_snapshots_are_rejected_and_deleted() {
         message,
         total_bytes,
         data: Bytes::copy_from_slice(data),
-        ..SnapshotChunk::default()
+        serves_pieces: true,
     };
     let rest = |bytes: usize| chunk(None, 0, &vec![7; bytes]);
     let good = offered(&replica, replica.leader, replica.member_id);
@@ -274,7 +274,7 @@ async fn snapshot_of_another_partition_is_rejected() {
     (metadata.index, metadata.term) = (1, 1);
     let total_bytes = bytes.len() as u64;
     let first =
-        SnapshotChunk { message: Some(message), total_bytes, data: bytes.into(), ..SnapshotChunk::default() };
+        SnapshotChunk { message: Some(message), total_bytes, data: bytes.into(), serves_pieces: true };
     assert_eq!(offer(&cluster.nodes[&number], vec![first]).await, Err(ErrorCode::Invalid));
     cluster.assert_consistent().await;
 }
@@ -290,7 +290,7 @@ async fn waiting_replica_rejects_damaged_snapshot() {
         message: Some(offered(&replica, 7, to)),
         total_bytes: 1_000,
         data: Bytes::from(vec![3; 1_000]),
-        ..SnapshotChunk::default()
+        serves_pieces: true,
     };
     assert_eq!(offer(node, vec![first(member.id)]).await, Err(ErrorCode::Corrupt));
     assert_eq!(offer(node, vec![first(member.id + 1)]).await, Err(ErrorCode::NotFound));
