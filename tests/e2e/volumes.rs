@@ -1,8 +1,6 @@
 //! A full volume: the status names it, and the member recovers when the volume is expanded.
 
-use std::fs::{
-    File, {self},
-};
+use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,9 +1,7 @@
 //! Portable files: a backup with one base for each partition, from another backup or from a running group.
 
 use std::collections::BTreeMap;
-use std::fs::{
-    File, {self},
-};
+use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::Path;
 

@@ -1,8 +1,6 @@
 //! Exit codes, which are part of the stable interface, and error messages.
 
-use std::io::{
-    Write as _, {self},
-};
+use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use synod_client::ErrorCode;

@@ -3,12 +3,8 @@
 //! A regular file is written under a temporary name, and replaced when it is complete. It keeps its mode and owner, and links
 //! to it stay. Pipes and devices are written directly.
 
-use std::fs::{
-    File, Metadata, OpenOptions, Permissions, {self},
-};
-use std::io::{
-    IsTerminal as _, Seek as _, {self},
-};
+use std::fs::{self, File, Metadata, OpenOptions, Permissions};
+use std::io::{self, IsTerminal as _, Seek as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 

@@ -1,8 +1,6 @@
 //! Parsing of arguments and standard input: values, durations and sizes.
 
-use std::io::{
-    Read, {self},
-};
+use std::io::{self, Read};
 use std::ops::RangeInclusive;
 use std::os::unix::ffi::OsStringExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -2,9 +2,7 @@
 
 use std::path::PathBuf;
 
-use synod_api::v1alpha1::manifest::{
-    Severity, {self},
-};
+use synod_api::v1alpha1::manifest::{self, Severity};
 
 use crate::exit::{Exit, Failure};
 use crate::progress::notice;

@@ -3,9 +3,7 @@
 use std::future::pending;
 use std::io;
 
-use tokio::signal::unix::{
-    SignalKind, {self},
-};
+use tokio::signal::unix::{self, SignalKind};
 
 /// Receives a signal, unless the parent process has set it to be ignored. It then stays ignored, as in other programs:
 /// `nohup` ignores SIGHUP, and scripts ignore SIGINT and SIGQUIT for commands in the background.

@@ -7,9 +7,7 @@ use std::str::FromStr;
 use std::sync::Once;
 use std::time::Duration;
 
-use synod_client::controller::{
-    Controller, {self},
-};
+use synod_client::controller::{self, Controller};
 use synod_client::{Client, ClientBuilder, Consistency, ErrorCode, Group, Trust};
 use synod_types::Reason;
 

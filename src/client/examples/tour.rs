@@ -7,9 +7,7 @@
 //! The controller is that of `SYNOD_CONTROLLER` [default: `http://127.0.0.1:5679`]. The group is that of `SYNOD_GROUP`
 //! [default: the only group of the namespace]. The tour removes all its data except the visitor counter.
 
-use std::io::{
-    Write, {self},
-};
+use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 

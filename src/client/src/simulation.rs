@@ -15,9 +15,7 @@ use tokio::sync::oneshot;
 
 use crate::connection::resolver::PartitionTopology;
 use crate::error::Result;
-use crate::partition::leader_poll::{
-    Schedule, {self},
-};
+use crate::partition::leader_poll::{self, Schedule};
 use crate::partition::pipeline::{Answer, Pipeline, Request, SessionScope, Settings, Work};
 use crate::partition::route::{Route, Target};
 

@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use synod_api::conditions::{
-    reasons, {self},
-};
+use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::{PartitionGroup, PartitionGroupStatus};
 use synod_controller::service::{GroupKey, Permission, Resource, Verb};
 use synod_types::{DEFAULT_NAMESPACE, Error, ErrorCode};

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Stdio;
 
-use synod_controller::backup::variables::{
-    BACKUP, Paths, RESTORE, {self},
-};
+use synod_controller::backup::variables::{self, BACKUP, Paths, RESTORE};
 use synod_controller::decide::verification::{can_start, is_due_by_report};
 use synod_node::SystemClock;
 use synod_proto::admin::v1::StatusResponse;

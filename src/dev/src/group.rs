@@ -16,9 +16,7 @@ use synod_controller::membership::{
     can_decommission, carry_out, is_rejection, plan_up_to, register, with_limits,
 };
 use synod_controller::service::{Catalog, GroupView, PartitionView};
-use synod_controller::sets::{
-    Layout, Placement, SetNode, {self},
-};
+use synod_controller::sets::{self, Layout, Placement, SetNode};
 use synod_node::SystemClock;
 use synod_proto::controller::v1 as wire;
 use synod_types::{Clock as _, Error, PartitionId, slot_count};

@@ -10,9 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use synod_api::{Host, node_options};
 use tokio::process::{Child, ChildStdin};
 
-use super::log::{
-    LogCopier, {self},
-};
+use super::log::{self, LogCopier};
 use super::settings::Settings;
 use super::state::{GroupState, NodeState};
 use super::{backup, etcd};

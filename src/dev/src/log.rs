@@ -1,13 +1,9 @@
 //! Logs of the nodes: written to a file of limited size, and to the terminal with `--verbose`.
 
 use std::fs::{File, OpenOptions};
-use std::io::{
-    BufRead as _, BufReader, Read, Write as _, {self},
-};
+use std::io::{self, BufRead as _, BufReader, Read, Write as _};
 use std::path::{Path, PathBuf};
-use std::thread::{
-    JoinHandle, {self},
-};
+use std::thread::{self, JoinHandle};
 
 /// Maximum size of a log file. When it is exceeded, the file is renamed to `.log.1` and a new one is created.
 const FILE_BYTES_MAX: u64 = 8 << 20;

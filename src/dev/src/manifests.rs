@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use synod_api::v1alpha1::manifest::{
-    Manifest, Object, Severity, {self},
-};
+use synod_api::v1alpha1::manifest::{self, Manifest, Object, Severity};
 use synod_api::v1alpha1::{PartitionGroup, Primitive, TlsType};
 use synod_api::{Location, Problem};
 use synod_controller::service::GroupKey;

@@ -21,9 +21,7 @@ use synod_controller::sets::Sets;
 use synod_storage::disk::{RealDisk, replace_file};
 use synod_types::DEFAULT_NAMESPACE;
 
-use super::ports::{
-    NodePorts, Scheme, {self},
-};
+use super::ports::{self, NodePorts, Scheme};
 
 /// Name of the state file. It contains a dot, so it is not a valid name of a namespace.
 const FILE: &str = "state.yaml";

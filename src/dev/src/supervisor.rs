@@ -26,18 +26,14 @@ use tokio::time::timeout;
 use super::deleted::{restore, set_aside};
 use super::directory::{LocalDirectory, check_ports};
 use super::group::Shared;
-use super::lock::{
-    Lock, {self},
-};
+use super::lock::{self, Lock};
 use super::manifests::{Manifests, group_of};
 use super::merge::{Merged, merge};
 use super::node::Order;
 use super::settings::Settings;
 use super::state::{GroupState, State, StateFile};
 use super::stop::Stop;
-use super::web_console::{
-    Observed, {self},
-};
+use super::web_console::{self, Observed};
 use super::{StartError, console, ports};
 
 /// Time to wait before the creation of a primitive is retried.

@@ -7,9 +7,7 @@ use std::sync::Arc;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
-use synod_api::conditions::{
-    reasons, {self},
-};
+use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::{
     BackupStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase, PartitionStatus, RestoreStatus,
     RestoredFrom, SetsStatus,

@@ -1,9 +1,7 @@
 //! Writes a snapshot from the items of a keyspace at one revision. All earlier revisions count as compacted.
 
 use std::fs::File;
-use std::io::{
-    Write, {self},
-};
+use std::io::{self, Write};
 
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
@@ -11,9 +9,7 @@ use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1::record::Item;
 
 use crate::bolt::{Layout, Writer};
-use crate::schema::{
-    BUCKETS, CHECKSUM_BYTES, Lease, Revision, {self},
-};
+use crate::schema::{self, BUCKETS, CHECKSUM_BYTES, Lease, Revision};
 use crate::sorter::Sorter;
 
 /// Collects the items of a snapshot, in any order.

@@ -9,19 +9,13 @@ use prost::Message;
 use sha2::{Digest as _, Sha256};
 use synod_proto::etcd::authpb::{Role, User, UserAddOptions};
 use synod_proto::etcd::mvccpb::KeyValue;
-use synod_proto::keyspace::v1::record::{
-    Item, {self},
-};
+use synod_proto::keyspace::v1::record::{self, Item};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::bolt::{Database, Entries};
 use crate::error::{Error, damaged};
-use crate::schema::{
-    CHECKSUM_BYTES, Lease, Revision, {self},
-};
-use crate::summary::{
-    Summary, {self},
-};
+use crate::schema::{self, CHECKSUM_BYTES, Lease, Revision};
+use crate::summary::{self, Summary};
 
 /// The latest version of etcd whose files are known.
 const LATEST: (u32, u32) = (3, 7);

@@ -3,9 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::fs::File;
-use std::io::{
-    BufReader, BufWriter, Read, Write as _, {self},
-};
+use std::io::{self, BufReader, BufWriter, Read, Write as _};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 

@@ -5,13 +5,11 @@ use std::sync::Arc;
 use prost::Message as _;
 use synod_proto::access::v1::{Grant, SignedGrant};
 use synod_proto::crypto;
+use tokio_rustls::rustls;
 use tokio_rustls::rustls::crypto::aws_lc_rs::sign::any_supported_type;
-use tokio_rustls::rustls::pki_types::pem::{
-    PemObject as _, {self},
-};
+use tokio_rustls::rustls::pki_types::pem::{self, PemObject as _};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::SigningKey;
-use tokio_rustls::rustls::{self};
 
 use crate::signed_message;
 

@@ -8,9 +8,7 @@ use synod_proto::crypto;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::sign::CertifiedKey;
-use tokio_rustls::rustls::{
-    RootCertStore, {self},
-};
+use tokio_rustls::rustls::{self, RootCertStore};
 
 use crate::RevokedCertificates;
 

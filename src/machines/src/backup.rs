@@ -3,12 +3,8 @@
 use std::time::Duration;
 
 use synod_controller::backup::Restore;
-use synod_controller::backup::variables::{
-    Paths, {self},
-};
-use synod_controller::decide::predecessor::{
-    Choice, {self},
-};
+use synod_controller::backup::variables::{self, Paths};
+use synod_controller::decide::predecessor::{self, Choice};
 use synod_proto::admin::v1::{PlanRestoreRequest, RestorePlan};
 use synod_types::{Error, ErrorCode};
 

@@ -20,9 +20,7 @@ use std::time::Duration;
 use rcgen::{CertificateParams, SanType};
 use synod_api::v1alpha1::Revocation;
 use synod_controller::certificates::{Issued, Signer, generate_ca, period};
-use synod_controller::decide::rotation::{
-    Current, Step, {self},
-};
+use synod_controller::decide::rotation::{self, Current, Step};
 use synod_controller::revocations::time_text;
 use synod_grants::ClientIdentity;
 use synod_types::{Error, ErrorCode, check_label, shortened};

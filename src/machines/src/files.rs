@@ -1,11 +1,7 @@
 //! Access to the file of a group, and to the files that commands keep next to it.
 
-use std::fs::{
-    DirBuilder, {self},
-};
-use std::io::{
-    Read as _, Write as _, {self},
-};
+use std::fs::{self, DirBuilder};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 

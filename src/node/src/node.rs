@@ -45,9 +45,7 @@ use crate::memory::{requests, responses, streams};
 use crate::net::accept::{Acceptor, connection_limit};
 use crate::net::dialer::Dialer;
 use crate::net::peers::{MESSAGE_BYTES_MAX, Peers};
-use crate::net::tls::{
-    Port, Tls, {self},
-};
+use crate::net::tls::{self, Port, Tls};
 use crate::service::access::revocations::Revocations;
 use crate::service::access::{Authenticator, admit_administrator, mark_session_stream};
 use crate::service::etcd_probe::{EtcdProbeService, RECORDS_BYTES_MAX};

@@ -8,12 +8,8 @@
 //!
 //! The log with the prefix `P` is in the subdirectory `log-P`.
 
-use std::fs::{
-    File, {self},
-};
-use std::io::{
-    Write as _, {self},
-};
+use std::fs::{self, File};
+use std::io::{self, Write as _};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};

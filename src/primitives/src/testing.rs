@@ -8,9 +8,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
-use synod_proto::primitive::v1::{
-    Command, Create, Options, Query, {self as wire},
-};
+use synod_proto::primitive::v1::{self as wire, Command, Create, Options, Query};
 use synod_storage::state::{KeyRange, MemoryStore, StateHash, StateRead as _, StateStore as _, Table};
 use synod_types::{
     Error, ErrorCode, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId,

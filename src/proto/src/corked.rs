@@ -4,9 +4,7 @@
 //! reply would be a packet. So a flush that follows a write only wakes the task, which lets the other ready tasks add their
 //! frames. The next flush or read sends them all. That library reads whenever its task runs; other protocols must not use this.
 
-use std::io::{
-    IoSlice, {self},
-};
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 

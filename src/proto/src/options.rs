@@ -4,9 +4,7 @@ use serde::Serializer;
 
 use crate::primitive::v1::eviction::Policy;
 use crate::primitive::v1::options::OfType;
-use crate::stream::v1::{
-    Retention, {self as stream},
-};
+use crate::stream::v1::{self as stream, Retention};
 
 impl OfType {
     /// Turns new options into those to store. They replace the `stored` ones, except for the rate and the maximum age of dead letters

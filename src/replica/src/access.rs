@@ -20,9 +20,7 @@ use synod_primitives::{application_of, application_of_command, required_level, r
 use synod_proto::log::v1::{Proposal, Restriction};
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Query;
-use synod_proto::primitive::v1::{
-    Command, {self as primitive},
-};
+use synod_proto::primitive::v1::{self as primitive, Command};
 use synod_storage::state::{Fault, StateRead};
 use synod_types::{AccessLevel, Error, ErrorCode, PrimitiveId};
 

@@ -14,9 +14,7 @@ use anyhow::{Context as _, bail};
 use synod_gateways::{atomix_2019, etcd};
 use synod_node::{AuditLevel, ClientAccess, Config, Hosting, Node};
 use synod_protocol::{ProtocolKind, raft};
-use synod_replica::{
-    Features, {self as replica},
-};
+use synod_replica::{self as replica, Features};
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::SignalKind;
 

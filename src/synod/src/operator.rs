@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::Context as _;
 use synod_api::v1alpha1::PullPolicy;
 use synod_operator::kubernetes::{
-    AccessMode, ClusterSettings, ControllerTls, MetricsClients, Settings, {self},
+    self, AccessMode, ClusterSettings, ControllerTls, MetricsClients, Settings,
 };
 use tokio::signal::unix::SignalKind;
 

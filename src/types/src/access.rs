@@ -1,8 +1,6 @@
 //! Permissions for the data of a group.
 
-use std::fmt::{
-    Write as _, {self},
-};
+use std::fmt::{self, Write as _};
 
 use crate::{Error, ErrorCode, fnv1a32};
 

@@ -5,7 +5,7 @@ use prost::Message;
 use synod_proto::primitive::v1::{Command, Query};
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{
-    ClientFrame, Consistency, Hello, Open, Propose, Request, ServerFrame, reply, request, {self as wire},
+    self as wire, ClientFrame, Consistency, Hello, Open, Propose, Request, ServerFrame, reply, request,
 };
 use tonic::Streaming;
 use tonic::metadata::MetadataValue;

@@ -10,9 +10,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create};
 use synod_proto::session::v1::{Open, Propose, Request, reply, request};
 use synod_proto::types::v1::Member;
-use synod_protocol::raft::{
-    Raft, {self},
-};
+use synod_protocol::raft::{self, Raft};
 use synod_protocol::{Role, Start};
 use synod_replica::machine::Machine;
 use synod_replica::{

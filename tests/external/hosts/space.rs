@@ -1,8 +1,6 @@
 //! Groups on plain machines with small volumes and the default settings.
 
-use std::fs::{
-    File, {self},
-};
+use std::fs::{self, File};
 use std::process::{Child, Command, Stdio};
 
 use synod_effort::by_effort;

@@ -3,12 +3,8 @@
 
 use synod_testkit::linearizability::models::counter::{Action, CounterModel, Input, Number};
 use synod_testkit::linearizability::{Budget, Operation, check};
-use synod_testkit::oracle::fenced_register::{
-    Access, {self},
-};
-use synod_testkit::oracle::lock::{
-    Holding, {self},
-};
+use synod_testkit::oracle::fenced_register::{self, Access};
+use synod_testkit::oracle::lock::{self, Holding};
 use synod_types::{Monotonic, PrimitiveId};
 
 const fn at(moment: u64) -> Monotonic {

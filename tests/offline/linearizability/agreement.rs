@@ -5,9 +5,7 @@ use synod_effort::by_effort;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
 use synod_proto::samples::SeededRandom;
 use synod_testkit::linearizability::models::primitives::{Input, Output, PrimitivesModel};
-use synod_testkit::linearizability::models::register::{
-    RegisterModel, {self},
-};
+use synod_testkit::linearizability::models::register::{self, RegisterModel};
 use synod_testkit::linearizability::models::{ClockBound, EntryAnswer, map};
 use synod_testkit::linearizability::{Budget, Operation, check};
 use synod_testkit::sim::kinds::modeled;

@@ -1,9 +1,7 @@
 //! Random requests with few keys, values and sessions, so that operations conflict.
 
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
-use synod_proto::samples::{
-    Draft, Samples, SeededRandom, {self},
-};
+use synod_proto::samples::{self, Draft, Samples, SeededRandom};
 use synod_types::{PrimitiveKind, SessionId};
 
 use crate::machine::{Request, primitive};

@@ -1,9 +1,7 @@
 //! The budget for the syncs that a put waits for.
 
 use synod_effort::by_effort;
-use synod_testkit::Arrivals::{
-    Clients, PerSecond, {self},
-};
+use synod_testkit::Arrivals::{self, Clients, PerSecond};
 use synod_testkit::measure_latency;
 
 /// The partitions, the load, and the budgets: the mean latency of a put in syncs, and the syncs of a node for each put. The

@@ -14,9 +14,7 @@ use tokio::time::timeout;
 
 use super::output::matches;
 use super::pages::{Page, assert_none, root};
-use crate::running::{
-    Dev, binary, example, {self},
-};
+use crate::running::{self, Dev, binary, example};
 
 /// The README's first command, without its files.
 const START: &str = "cargo run -- dev ";

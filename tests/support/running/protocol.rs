@@ -3,9 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use synod_controller::membership::register::{
-    Poller, {self},
-};
+use synod_controller::membership::register::{self, Poller};
 use synod_controller::membership::{AdminChannel, Nodes};
 use synod_protocol::ProtocolKind;
 

@@ -7,12 +7,8 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use serde_json::{Value, json};
 use synod_harness::{DEADLINE, eventually, soon};
-use synod_testkit::linearizability::models::counter::{
-    CounterModel, {self},
-};
-use synod_testkit::linearizability::models::register::{
-    RegisterModel, {self},
-};
+use synod_testkit::linearizability::models::counter::{self, CounterModel};
+use synod_testkit::linearizability::models::register::{self, RegisterModel};
 use synod_testkit::linearizability::{Budget, Model, Operation, check};
 use synod_testkit::oracle::lock::{Holding, violations};
 use synod_types::{Monotonic, PrimitiveId};

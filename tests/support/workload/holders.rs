@@ -6,12 +6,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use synod_client::{Client, Group, Ownership};
-use synod_testkit::oracle::fenced_register::{
-    Access, FencedRegister, {self},
-};
-use synod_testkit::oracle::lock::{
-    Holding, {self},
-};
+use synod_testkit::oracle::fenced_register::{self, Access, FencedRegister};
+use synod_testkit::oracle::lock::{self, Holding};
 use tokio::task::JoinHandle;
 
 use super::record::Record;

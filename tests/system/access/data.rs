@@ -2,9 +2,7 @@
 
 use std::time::SystemTime;
 
-use futures::stream::{
-    FuturesUnordered, StreamExt as _, TryStreamExt as _, {self},
-};
+use futures::stream::{self, FuturesUnordered, StreamExt as _, TryStreamExt as _};
 use synod_grants::{CLOCK_SKEW, Signer, signer_uri};
 use synod_harness::{Certificates, DEADLINE, GROUP, Group, Pair};
 use synod_node::ClientAccess;
@@ -111,9 +109,7 @@ pub(super) async fn call(
 /// Calls an RPC of the service `Group` for an existing primitive, up to the first response with data.
 async fn call_group(channel: &Channel, method: &str, signed: Option<&[u8]>) -> Result<(), Status> {
     use synod_proto::group::v1::consume_request::Source;
-    use synod_proto::group::v1::{
-        acquire_all_request, {self as group},
-    };
+    use synod_proto::group::v1::{self as group, acquire_all_request};
     use synod_proto::types::v1::Kind;
     use synod_proto::{objects, queue};
 

@@ -174,9 +174,7 @@ async fn open_access_does_not_include_a_protected_keyspace() {
 async fn client_cannot_claim_the_permission_that_nodes_forward() {
     use synod_proto::primitive::v1::{Query, query};
     use synod_proto::session::v1::session_client::SessionClient;
-    use synod_proto::session::v1::{
-        ClientFrame, Hello, reply, request, {self as session},
-    };
+    use synod_proto::session::v1::{self as session, ClientFrame, Hello, reply, request};
     use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind};
 
     let (mut group, ca) = start().await;

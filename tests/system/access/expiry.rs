@@ -3,9 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
-use futures::stream::{
-    StreamExt as _, TryStreamExt as _, {self},
-};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use synod_grants::CLOCK_SKEW;
 use synod_harness::{Certificates, DEADLINE, GROUP, check, eventually, soon};
 use synod_node::ClientAccess;

@@ -1,8 +1,6 @@
 //! What a node protects at its start: its data directory, and its ports without TLS.
 
-use std::fs::{
-    Permissions, {self},
-};
+use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;

@@ -4,28 +4,18 @@ use bytes::Bytes;
 use rustix::process::{Signal, kill_process};
 use synod_harness::{DEADLINE, http};
 use synod_proto::atomix_2019::counter::counter_service_client::CounterServiceClient;
-use synod_proto::atomix_2019::counter::{
-    IncrementRequest, {self},
-};
+use synod_proto::atomix_2019::counter::{self, IncrementRequest};
 use synod_proto::atomix_2019::election::leader_election_service_client::LeaderElectionServiceClient;
-use synod_proto::atomix_2019::election::{
-    EnterRequest, WithdrawRequest, {self},
-};
+use synod_proto::atomix_2019::election::{self, EnterRequest, WithdrawRequest};
 use synod_proto::atomix_2019::lock::lock_service_client::LockServiceClient;
 use synod_proto::atomix_2019::lock::{LockRequest, UnlockRequest};
 use synod_proto::atomix_2019::log::log_service_client::LogServiceClient;
 use synod_proto::atomix_2019::log::{ConsumeRequest, ConsumeResponse, ProduceRequest};
-use synod_proto::atomix_2019::map::{
-    PutRequest, {self},
-};
+use synod_proto::atomix_2019::map::{self, PutRequest};
 use synod_proto::atomix_2019::set::set_service_client::SetServiceClient;
-use synod_proto::atomix_2019::set::{
-    AddRequest, {self},
-};
+use synod_proto::atomix_2019::set::{self, AddRequest};
 use synod_proto::atomix_2019::value::value_service_client::ValueServiceClient;
-use synod_proto::atomix_2019::value::{
-    SetRequest, {self},
-};
+use synod_proto::atomix_2019::value::{self, SetRequest};
 use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};

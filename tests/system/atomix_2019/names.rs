@@ -1,14 +1,10 @@
 //! Primitives of different types with the same name.
 
 use synod_proto::atomix_2019::counter::counter_service_client::CounterServiceClient;
-use synod_proto::atomix_2019::counter::{
-    IncrementRequest, {self},
-};
+use synod_proto::atomix_2019::counter::{self, IncrementRequest};
 use synod_proto::atomix_2019::map::{CloseRequest, GetRequest, PutRequest};
 use synod_proto::atomix_2019::set::set_service_client::SetServiceClient;
-use synod_proto::atomix_2019::set::{
-    AddRequest, ContainsRequest, EventRequest, {self},
-};
+use synod_proto::atomix_2019::set::{self, AddRequest, ContainsRequest, EventRequest};
 use tonic::transport::Channel;
 
 use super::client::{Primitive, Session, Synod, call, partition_of};

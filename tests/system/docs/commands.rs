@@ -1,9 +1,7 @@
 //! The commands of the manual. The target `smoke` runs those of the README.
 
 use synod_tests::manual::commands::{commands, run_commands};
-use synod_tests::manual::pages::{
-    Page, assert_none, {self},
-};
+use synod_tests::manual::pages::{self, Page, assert_none};
 use synod_tests::running::binary;
 use tokio::process::Command;
 

@@ -1,8 +1,6 @@
 //! What the pages repeat from elsewhere agrees with its source.
 
-use synod_tests::manual::pages::{
-    Page, root, {self},
-};
+use synod_tests::manual::pages::{self, Page, root};
 
 #[test]
 fn readme_has_the_command_for_the_tests() {

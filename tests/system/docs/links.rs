@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use synod_tests::manual::pages::{
-    Page, assert_none, root, {self},
-};
+use synod_tests::manual::pages::{self, Page, assert_none, root};
 
 #[test]
 fn relative_links_and_anchors_resolve() {

@@ -2,9 +2,7 @@
 
 use serde::Deserialize as _;
 use serde_yaml::Value;
-use synod_tests::manual::pages::{
-    assert_none, {self},
-};
+use synod_tests::manual::pages::{self, assert_none};
 
 /// Completes a block that has only the `spec` of a group.
 const GROUP: &str = "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: sample}\n";

@@ -7,9 +7,7 @@ use std::path::Path;
 
 use synod_tests::interface::{last_release, unexpected};
 use synod_tests::manual::commands::{Terminal, commands};
-use synod_tests::manual::pages::{
-    Page, assert_none, {self},
-};
+use synod_tests::manual::pages::{self, Page, assert_none};
 
 #[tokio::test]
 async fn commands_print_what_the_pages_of_the_last_release_show() {

@@ -1,9 +1,7 @@
 //! The commands of the manual are safe to paste: into zsh, the default shell of macOS, and in a checkout.
 
 use synod_tests::manual::commands::commands;
-use synod_tests::manual::pages::{
-    Page, assert_none, root, {self},
-};
+use synod_tests::manual::pages::{self, Page, assert_none, root};
 
 fn scripts(page: &Page) -> Vec<&str> {
     let of_console = commands(page).into_iter().map(|(command, _)| command);

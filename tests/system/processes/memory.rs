@@ -6,9 +6,7 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Command, Create, Query};
 use synod_proto::samples::Large;
 use synod_proto::session::v1::session_client::SessionClient;
-use synod_proto::session::v1::{
-    ClientFrame, Hello, Request, ServerFrame, reply, request, {self as session},
-};
+use synod_proto::session::v1::{self as session, ClientFrame, Hello, Request, ServerFrame, reply, request};
 use synod_proto::{map, session_stream};
 use synod_tests::running::Dev;
 use synod_types::{PrimitiveId, PrimitiveKind};

@@ -4,9 +4,7 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use synod_tests::running::Dev;
 
-use super::drivers::{
-    Driver, with, {self},
-};
+use super::drivers::{self, Driver, with};
 
 /// Keys of all three partitions, in order.
 fn keys() -> Vec<String> {

@@ -9,15 +9,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use synod_effort::by_effort;
 use synod_harness::soon;
-use synod_types::PrimitiveKind::{
-    Election, Lock, Queue, Semaphore, Stream, {self},
-};
+use synod_types::PrimitiveKind::{self, Election, Lock, Queue, Semaphore, Stream};
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{Cluster, name_on};
-use super::drivers::{
-    Driver, Lines, {self},
-};
+use super::drivers::{self, Driver, Lines};
 use super::inspector::{CONSUMER, Inspector, LONG_MS, Usage};
 use super::proxy::Mode;
 use super::seed::Choices;

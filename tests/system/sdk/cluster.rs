@@ -17,12 +17,8 @@ use synod_types::{Limits, SlotTable, slot_count};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::controller::{
-    Grants, {self},
-};
-use super::proxy::{
-    Mode, {self},
-};
+use super::controller::{self, Grants};
+use super::proxy::{self, Mode};
 
 pub(crate) const PARTITIONS: u32 = 2;
 const REPLICAS: usize = 3;

@@ -12,9 +12,7 @@ use synod_tests::running::{Dev, binary, command};
 use synod_types::{Limits, PrimitiveKind};
 
 use super::cluster::{Cluster, PARTITIONS, name_on};
-use super::drivers::{
-    Driver, {self},
-};
+use super::drivers::{self, Driver};
 use super::inspector::{Inspector, LONG_MS, named};
 use super::proxy::Mode;
 

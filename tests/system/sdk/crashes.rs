@@ -7,15 +7,11 @@ use futures::future::join_all;
 use serde_json::json;
 use synod_harness::soon;
 use synod_proto::primitive::v1::MessageState::Dead;
-use synod_types::PrimitiveKind::{
-    Queue, Stream, {self},
-};
+use synod_types::PrimitiveKind::{self, Queue, Stream};
 use tokio::time::{Instant, sleep};
 
 use super::cluster::Cluster;
-use super::drivers::{
-    Driver, {self},
-};
+use super::drivers::{self, Driver};
 use super::inspector::Inspector;
 use super::source::Source;
 

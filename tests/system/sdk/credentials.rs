@@ -14,16 +14,12 @@ use synod_proto::access::v1::{CallerKind, Revocation, RevocationList};
 use synod_proto::admin::v1::admin_client::AdminClient;
 use synod_proto::admin::v1::{RevokeRequest, StatusRequest};
 use synod_tests::running::{binary, command};
-use synod_types::AccessLevel::{
-    Read, Write, {self},
-};
+use synod_types::AccessLevel::{self, Read, Write};
 use tempfile::TempDir;
 use tokio::sync::watch;
 
 use super::cluster::{Cluster, NODES, PARTITIONS, name_on, nodes_of};
-use super::drivers::{
-    Driver, Lines, Running, {self},
-};
+use super::drivers::{self, Driver, Lines, Running};
 
 const LEASE_MS: u64 = 15_000;
 

@@ -11,9 +11,7 @@ use synod_harness::{check, eventually, soon};
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, name_on, nodes_of};
-use super::drivers::{
-    Driver, {self},
-};
+use super::drivers::{self, Driver};
 use super::proxy::Mode;
 
 /// A worker or a cleanup gives up after `UNAUTHENTICATED`.

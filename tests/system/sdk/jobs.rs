@@ -6,14 +6,10 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use synod_harness::{check, eventually};
 use synod_proto::primitive::v1::MessageState::{Dead, Delayed, Ready, Retrying};
-use synod_types::PrimitiveKind::{
-    Lock, Queue, Stream, {self},
-};
+use synod_types::PrimitiveKind::{self, Lock, Queue, Stream};
 
 use super::cluster::Cluster;
-use super::drivers::{
-    Driver, Running, with, {self},
-};
+use super::drivers::{self, Driver, Running, with};
 use super::inspector::{Inspector, LONG_MS};
 use super::source::Source;
 use super::workers::started;

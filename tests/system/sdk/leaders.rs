@@ -5,9 +5,7 @@ use serde_json::{Value, json};
 use synod_types::PrimitiveKind::{Election, Lock};
 
 use super::cluster::Cluster;
-use super::drivers::{
-    Driver, Running, with, {self},
-};
+use super::drivers::{self, Driver, Running, with};
 use super::inspector::{Inspector, LONG_MS, Usage};
 use super::jobs::MODES;
 

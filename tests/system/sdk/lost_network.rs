@@ -10,9 +10,7 @@ use synod_types::PrimitiveKind::{Queue, Stream};
 use tokio::time::timeout;
 
 use super::cluster::Cluster;
-use super::drivers::{
-    Driver, {self},
-};
+use super::drivers::{self, Driver};
 use super::inspector::Inspector;
 use super::proxy::Mode;
 use super::source::Source;

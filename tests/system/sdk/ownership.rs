@@ -6,9 +6,7 @@ use synod_harness::soon;
 use synod_types::PrimitiveKind::{Lock, Semaphore};
 
 use super::cluster::Cluster;
-use super::drivers::{
-    Driver, {self},
-};
+use super::drivers::{self, Driver};
 use super::inspector::{Inspector, LONG_MS};
 use super::proxy::Mode;
 

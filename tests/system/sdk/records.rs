@@ -6,9 +6,7 @@ use synod_harness::{check, eventually};
 use synod_types::PrimitiveKind::Queue;
 
 use super::cluster::Cluster;
-use super::drivers::{
-    Driver, with, {self},
-};
+use super::drivers::{self, Driver, with};
 use super::inspector::{Inspector, LONG_MS};
 use super::jobs::end;
 use super::source::Source;

@@ -12,9 +12,7 @@ use synod_types::PrimitiveKind::{Election, Lock, Queue};
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, NODES, PARTITIONS, name_on, nodes_of};
-use super::drivers::{
-    Driver, Running, {self},
-};
+use super::drivers::{self, Driver, Running};
 use super::inspector::{Inspector, LONG_MS, Usage};
 use super::proxy::Mode;
 use super::seed::Choices;

@@ -11,9 +11,7 @@ use synod_harness::{DEADLINE, check, eventually, soon};
 use synod_types::PrimitiveKind::{Queue, Stream};
 
 use super::cluster::{Cluster, NODES, name_on};
-use super::drivers::{
-    Driver, Lines, {self},
-};
+use super::drivers::{self, Driver, Lines};
 use super::inspector::Inspector;
 use super::source::Source;
 

@@ -4,15 +4,11 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-use synod_types::PrimitiveKind::{
-    Queue, Stream, {self},
-};
+use synod_types::PrimitiveKind::{self, Queue, Stream};
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, name_on, nodes_of};
-use super::drivers::{
-    Driver, Running, {self},
-};
+use super::drivers::{self, Driver, Running};
 use super::inspector::{CONSUMER, Inspector, LONG_MS};
 use super::source::Source;
 

@@ -1,11 +1,7 @@
 //! The encryption keys of a backup.
 
-use std::fs::{
-    File, {self},
-};
-use std::io::{
-    Read as _, {self},
-};
+use std::fs::{self, File};
+use std::io::{self, Read as _};
 use std::path::Path;
 
 use aws_lc_rs::{aead, hkdf, hmac};

@@ -34,14 +34,10 @@ use self::progress::{OnProgress, Progress};
 use self::replay::{each_partition, replay};
 use crate::format::keys::Keys;
 use crate::format::messages::Verification;
-use crate::format::names::{
-    Folder, Kind, {self},
-};
+use crate::format::names::{self, Folder, Kind};
 use crate::location::{Location, Settings, check_id};
 use crate::store::bucket::Bucket;
-use crate::store::{
-    in_parallel, local_error, {self},
-};
+use crate::store::{self, in_parallel, local_error};
 use crate::time::{format_time, now_ms};
 
 const WARNINGS_MAX: usize = 20;

@@ -12,9 +12,7 @@ use super::catalog::{Catalog, common_windows};
 use super::plan::catalogs;
 use super::search::{names, owners};
 use crate::format::names::Mark;
-use crate::format::owner::{
-    Owner, {self},
-};
+use crate::format::owner::{self, Owner};
 use crate::store::bucket::Bucket;
 use crate::store::in_parallel;
 use crate::time::format_time;

@@ -14,9 +14,7 @@ use crate::format::frames::{Blocks, Frames, Version, damaged, seal};
 use crate::format::keys::{KeyId, Keys};
 use crate::format::messages::Verification;
 use crate::format::names;
-use crate::format::owner::{
-    Owner, {self},
-};
+use crate::format::owner::{self, Owner};
 
 /// How much of a large object is read at once, and with one request.
 pub(crate) const BLOCK_BYTES: u64 = 8 << 20;

@@ -1,8 +1,6 @@
 //! What a directory needs in addition to the crate `object_store`: permissions, and the removal of unfinished files.
 
-use std::fs::{
-    DirBuilder, Permissions, {self},
-};
+use std::fs::{self, DirBuilder, Permissions};
 use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::Path;

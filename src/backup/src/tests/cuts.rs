@@ -5,9 +5,7 @@ use synod_effort::by_effort;
 use synod_primitives::{Stage, open_transactions};
 use synod_proto::list::v1 as list;
 use synod_proto::map::v1::transact_request::{Operation, operation};
-use synod_proto::map::v1::{
-    Transaction, {self as map},
-};
+use synod_proto::map::v1::{self as map, Transaction};
 use synod_proto::primitive::v1::transfer_request::{Add, Begin, End, Step, Take};
 use synod_proto::primitive::v1::{TransferRequest, TransferResponse, Transferred};
 use synod_proto::samples::SeededRandom;

@@ -181,8 +181,8 @@ fn clear_in_progress_ends_and_caches_count_their_share() {
 
 #[test]
 fn deletion_in_progress_ends_before_a_keyspace_is_dropped() {
+    use synod_proto::etcd::etcdserverpb as etcd;
     use synod_proto::etcd::etcdserverpb::request_op::Request;
-    use synod_proto::etcd::etcdserverpb::{self as etcd};
     let transact = |requests: Vec<Request>| {
         let success = requests.into_iter().map(|it| etcd::RequestOp { request: Some(it) }).collect();
         let transaction = Some(etcd::TxnRequest { success, ..Default::default() });

@@ -8,9 +8,7 @@ use synod_types::Result;
 use super::queue;
 use crate::format::messages::{Header, Sizes, Step};
 use crate::format::names::Piece;
-use crate::format::owner::{
-    Owner, {self},
-};
+use crate::format::owner::{self, Owner};
 use crate::format::state::StateFrames;
 
 /// The state of a leader that has all writes that were acknowledged before some time.

@@ -28,9 +28,7 @@ use self::export::Pipe;
 use self::shared::{Orders, SEGMENT_BYTES, Shared, Status, lock, queue_bytes};
 use self::writer::Writer;
 use crate::location::{Location, Settings};
-use crate::store::{
-    Store, spawn, {self},
-};
+use crate::store::{self, Store, spawn};
 
 /// The ID of the backup in an export.
 pub(crate) const EXPORT_ID: &str = "export";

@@ -7,9 +7,7 @@ use synod_types::Result;
 
 use crate::format::messages::Hole;
 use crate::format::names::{Folder, Kind, Piece};
-use crate::read::catalog::{
-    Catalog, Timeline, {self},
-};
+use crate::read::catalog::{self, Catalog, Timeline};
 use crate::store::bucket::Bucket;
 use crate::store::in_parallel;
 

@@ -5,9 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use futures::stream::{
-    StreamExt as _, TryStreamExt as _, {self},
-};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
@@ -16,9 +14,7 @@ use super::connect::Connection;
 use super::keys::{Keys, Values};
 use super::operation::{Work, Worker};
 use super::pace::Pace;
-use super::processes::{
-    Observed, {self},
-};
+use super::processes::{self, Observed};
 use super::recorder::Recorder;
 use super::report::{Counts, Rate, Report};
 use super::sessions::Sessions;

@@ -1,8 +1,6 @@
 //! Report of a run, as text, JSON or YAML.
 
-use std::fmt::{
-    Display, {self},
-};
+use std::fmt::{self, Display};
 use std::time::Duration;
 
 use serde::Serialize;

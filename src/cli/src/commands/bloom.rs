@@ -6,9 +6,7 @@ use synod_client::bloom::{Info as FilterInfo, Options};
 
 use super::configure::Configure;
 use super::records::{Added, Contained};
-use super::sketches::{
-    Removal, {self},
-};
+use super::sketches::{self, Removal};
 use super::verbs::{Call, Verbs};
 use super::versions;
 use super::watching::Since;

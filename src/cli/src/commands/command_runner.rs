@@ -19,9 +19,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::stream::{
-    BoxStream, SelectAll, {self},
-};
+use futures::stream::{self, BoxStream, SelectAll};
 use rustix::process::Signal;
 use synod_client::Fence;
 use tokio::process::{Child, Command};

@@ -15,9 +15,7 @@ use synod_client::controller::Options;
 
 use super::verbs::Call;
 use crate::exit::{Exit, Failure};
-use crate::output::{
-    Printing, {self},
-};
+use crate::output::{self, Printing};
 use crate::syntax;
 
 /// The values of flags, by their names without dashes. A switch has no values.

@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use serde::Serialize;
-use synod_client::controller::{
-    Role, {self},
-};
+use synod_client::controller::{self, Role};
 
 use crate::exit::Failure;
 use crate::output::{Printer, Row, yes_or_no};

@@ -7,23 +7,17 @@ use serde::Serialize;
 use synod_client::hash::{Change, Field as HashField, Remove};
 
 use super::bulk::{Collection, Export, Import};
-use super::caches::{
-    Limits, {self},
-};
+use super::caches::{self, Limits};
 use super::collections::Part;
 use super::configure::Configure;
-use super::records::{
-    Added, Cleared, Condition, Count, Number, Text, {self},
-};
+use super::records::{self, Added, Cleared, Condition, Count, Number, Text};
 use super::removed;
 use super::show::Show;
 use super::ttls::Ttls;
 use super::verbs::{Call, Verbs};
 use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
-use crate::input::{
-    TimeToLive, {self},
-};
+use crate::input::{self, TimeToLive};
 use crate::output::{Encoding, Row, Versioned, quoted};
 
 /// Read and change hashes, which have a small map under each key.

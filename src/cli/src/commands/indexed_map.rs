@@ -5,9 +5,7 @@ use serde::Serialize;
 use synod_client::indexed_map::{Change, Entry as MapEntry, EntryId};
 
 use super::bulk::{Collection, Export, Import};
-use super::collections::{
-    Limits, Part, {self},
-};
+use super::collections::{self, Limits, Part};
 use super::configure::Configure;
 use super::records::{Cleared, Condition, Count};
 use super::removed;

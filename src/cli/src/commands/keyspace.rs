@@ -9,16 +9,12 @@ use synod_proto::keyspace::v1::StateResponse;
 
 use super::bulk::{Collection, Export, Import};
 use super::configure::Configure;
-use super::records::{
-    Cleared, {self},
-};
+use super::records::{self, Cleared};
 use super::removed;
 use super::show::Show;
 use super::verbs::{Call, Verbs};
 use crate::exit::{Exit, Failure};
-use crate::input::{
-    ValueArgument, {self},
-};
+use crate::input::{self, ValueArgument};
 use crate::output::{Encoding, Row, Versioned};
 use crate::stop::Stop;
 

@@ -8,22 +8,16 @@ use synod_client::list::Change;
 use synod_client::{List, Version};
 
 use super::bulk::{Collection, Export, Import};
-use super::collections::{
-    Limits, Part, Route, {self},
-};
+use super::collections::{self, Limits, Part, Route};
 use super::configure::Configure;
-use super::records::{
-    Condition, Count, Value, {self},
-};
+use super::records::{self, Condition, Count, Value};
 use super::removed;
 use super::show::Show;
 use super::ttls::Ttls;
 use super::verbs::{Call, Verbs};
 use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
-use crate::input::{
-    ValueArgument, {self},
-};
+use crate::input::{self, ValueArgument};
 use crate::output::{Encoding, RecordValue, Row};
 
 /// Read and change lists.

@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Serialize;
-use synod_client::admin::{
-    Admin, Member, MemberRole, Phase, ReplicaName, Role, {self},
-};
+use synod_client::admin::{self, Admin, Member, MemberRole, Phase, ReplicaName, Role};
 use synod_client::{ErrorCode, PartitionId, Trust, controller};
 use synod_types::MemberId;
 use tokio::time::{Instant, sleep};

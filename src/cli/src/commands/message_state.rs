@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use serde::Serialize;
 use synod_client::queue::{JobInfo, JobState};
 use synod_client::stream::PendingMessage;

@@ -8,19 +8,13 @@ use synod_client::MultiMap;
 use synod_client::multimap::Change;
 
 use super::bulk::{Collection, Export, Import};
-use super::collections::{
-    Limits, Part, {self},
-};
+use super::collections::{self, Limits, Part};
 use super::configure::Configure;
-use super::records::{
-    Added, Cleared, Contained, Count, Text, {self},
-};
+use super::records::{self, Added, Cleared, Contained, Count, Text};
 use super::removed;
 use super::show::Show;
 use super::verbs::{Call, Verbs};
-use super::versions::{
-    Expected, {self},
-};
+use super::versions::{self, Expected};
 use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input;

@@ -13,18 +13,14 @@ use synod_client::Objects;
 use synod_client::objects::{Change, Info as ObjectInfo, Object as Download};
 use tokio::io::{AsyncRead, ReadBuf};
 
-use super::collections::{
-    Limits, Part, {self},
-};
+use super::collections::{self, Limits, Part};
 use super::configure::Configure;
 use super::records;
 use super::ttls::Ttls;
 use super::verbs::{Call, Verbs};
 use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
-use crate::files::{
-    Destination, {self},
-};
+use crate::files::{self, Destination};
 use crate::output::{Encoding, Row, quoted};
 use crate::stop::Stop;
 use crate::{input, progress};

@@ -5,18 +5,14 @@ use std::cmp::Reverse;
 use indicatif::HumanBytes;
 use serde::Serialize;
 use serde_json::Value;
-use synod_client::controller::{
-    Options, PrimitiveAddress, {self},
-};
+use synod_client::controller::{self, Options, PrimitiveAddress};
 use synod_client::{PrimitiveKind, PrimitiveUsage as Usage};
 use synod_types::DEFAULT_APPLICATION;
 
 use super::removed;
 use super::ttls::Expiring;
 use crate::exit::{Exit, Failure};
-use crate::output::{
-    Encoding, Printing, Row, {self},
-};
+use crate::output::{self, Encoding, Printing, Row};
 use crate::target::{Owner, Target};
 
 /// List, inspect, create and delete primitives.

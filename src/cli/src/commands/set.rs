@@ -9,21 +9,13 @@ use synod_client::set::{Change as SetChange, Options};
 use super::bulk::{Collection, Export, Import};
 use super::collections::Part;
 use super::configure::Configure;
-use super::records::{
-    Contained, Count, {self},
-};
+use super::records::{self, Contained, Count};
 use super::removed;
 use super::verbs::{Call, Verbs};
-use super::versions::{
-    Expected, {self},
-};
-use super::watching::{
-    Report, Since, {self},
-};
+use super::versions::{self, Expected};
+use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
-use crate::input::{
-    TimeToLive, {self},
-};
+use crate::input::{self, TimeToLive};
 use crate::output::{Encoding, Row, quoted};
 
 /// Read and change sets of strings.

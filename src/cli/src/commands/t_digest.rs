@@ -5,9 +5,7 @@ use synod_client::TDigest;
 use synod_client::t_digest::{Info as DigestInfo, Options};
 
 use super::configure::Configure;
-use super::sketches::{
-    Removal, {self},
-};
+use super::sketches::{self, Removal};
 use super::verbs::{Call, Verbs};
 use super::versions;
 use super::watching::Since;

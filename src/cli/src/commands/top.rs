@@ -1,8 +1,6 @@
 //! `synod top`.
 
-use std::io::{
-    IsTerminal as _, {self},
-};
+use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use indicatif::HumanBytes;

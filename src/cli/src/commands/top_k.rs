@@ -6,9 +6,7 @@ use synod_client::top_k::{Counted as CountedItem, Options};
 
 use super::configure::Configure;
 use super::records::Count;
-use super::sketches::{
-    Removal, {self},
-};
+use super::sketches::{self, Removal};
 use super::verbs::{Call, Verbs};
 use super::versions;
 use super::watching::Since;

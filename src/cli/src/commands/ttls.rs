@@ -11,9 +11,7 @@ use super::records;
 use super::show::Show;
 use super::verbs::Call;
 use crate::exit::Failure;
-use crate::output::{
-    Row, {self},
-};
+use crate::output::{self, Row};
 
 /// Number of keys in a request, and of requests in progress.
 const KEYS_AT_ONCE: usize = 128;

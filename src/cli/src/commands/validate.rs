@@ -3,9 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use synod_api::v1alpha1::manifest::{
-    DOCUMENT_BYTES_MAX, Diagnostic, Manifest, Severity, {self},
-};
+use synod_api::v1alpha1::manifest::{self, DOCUMENT_BYTES_MAX, Diagnostic, Manifest, Severity};
 use synod_machines::GroupFile;
 
 use crate::exit::{Exit, Failure};

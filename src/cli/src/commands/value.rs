@@ -11,9 +11,7 @@ use super::verbs::{Call, Verbs};
 use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{TimeToLive, ValueArgument};
-use crate::output::{
-    Encoding, {self},
-};
+use crate::output::{self, Encoding};
 
 /// Read and change values.
 ///

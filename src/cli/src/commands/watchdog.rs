@@ -5,9 +5,7 @@
 //! stops the commands that are left.
 
 use std::collections::HashSet;
-use std::io::{
-    PipeWriter, Write as _, {self},
-};
+use std::io::{self, PipeWriter, Write as _};
 use std::process::Stdio;
 use std::time::Duration;
 

@@ -12,9 +12,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use rustix::process::Signal;
-use synod_client::worker::{
-    Job, {self},
-};
+use synod_client::worker::{self, Job};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Child;
 use tokio::sync::{Mutex, Notify, watch};

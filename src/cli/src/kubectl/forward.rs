@@ -4,9 +4,7 @@
 //! clients connect from several runtimes.
 
 use std::collections::HashMap;
-use std::io::{
-    BufRead as _, BufReader, {self},
-};
+use std::io::{self, BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};

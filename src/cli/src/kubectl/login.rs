@@ -5,9 +5,7 @@ use std::time::{Duration, SystemTime};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use synod_api::login::{
-    LIFETIME, {self},
-};
+use synod_api::login::{self, LIFETIME};
 use synod_client::{ClientBuilder, Credentials, tunnel};
 use synod_types::{CONTROLLER_CA_CONFIG_MAP, CONTROLLER_CA_KEY, CONTROLLER_SERVICE};
 

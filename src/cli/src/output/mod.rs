@@ -11,9 +11,7 @@ pub(crate) use text::{
     Encoding, RecordValue, Versioned, duration, excerpt, millis, printable_lines, quoted, time, yes_or_no,
 };
 
-use std::io::{
-    Write, {self},
-};
+use std::io::{self, Write};
 
 use serde::Serialize;
 

@@ -11,9 +11,7 @@ use synod_types::ErrorCode;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
 use tower::ServiceExt as _;
 
-use crate::connection::controller_tls::{
-    ControllerCa, {self},
-};
+use crate::connection::controller_tls::{self, ControllerCa};
 use crate::connection::runtime::Runtime;
 use crate::connection::trust::Trust;
 use crate::error::{Error, Result};

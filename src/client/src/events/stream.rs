@@ -5,9 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
-use futures::stream::{
-    BoxStream, SelectAll, {self},
-};
+use futures::stream::{self, BoxStream, SelectAll};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_types::{ErrorCode, Index, PartitionId, Position};

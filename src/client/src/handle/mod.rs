@@ -30,9 +30,7 @@ use prost::Message;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::scan::Operation as List;
-use synod_proto::primitive::v1::{
-    Create, CreateResponse, Describe, DescribeResponse, {self as wire},
-};
+use synod_proto::primitive::v1::{self as wire, Create, CreateResponse, Describe, DescribeResponse};
 use synod_transactions::{ignore_undecided, ignore_undecided_in_scan, locks_of_query, locks_of_scan};
 use synod_types::{ErrorCode, Index, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, PrimitiveName};
 use tracing::Instrument as _;

@@ -3,9 +3,7 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use synod_proto::primitive::v1::{
-    CollectionOptions, Describe, DescribeResponse, {self as wire},
-};
+use synod_proto::primitive::v1::{self as wire, CollectionOptions, Describe, DescribeResponse};
 
 use crate::Consistency;
 use crate::clock::millis;

@@ -1,9 +1,7 @@
 //! Results that the server returns in pages, as streams.
 
 use futures::future::BoxFuture;
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{KeysRequest, KeysResponse};

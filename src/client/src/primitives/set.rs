@@ -13,15 +13,11 @@ use synod_proto::set::v1 as wire;
 use synod_proto::set::v1::event::Event as WireChange;
 use synod_types::{Position, Version};
 
-use super::listing::{
-    Listed, {self},
-};
+use super::listing::{self, Listed};
 pub use super::options::TtlOptions as Options;
 use super::span::{Span, wire_limit};
 use super::versions::versioned;
-use super::watch::{
-    Watched, {self},
-};
+use super::watch::{self, Watched};
 use crate::error::Result;
 use crate::events::{Events, Filter};
 use crate::handle::declare::ttl;

@@ -7,9 +7,7 @@ use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::queue::v1 as queue;
 use synod_proto::stream::v1 as stream;
 
-use crate::clock::{
-    millis, {self},
-};
+use crate::clock::{self, millis};
 use crate::error::Result;
 use crate::handle::Handle;
 

@@ -14,9 +14,7 @@ use synod_types::{ErrorCode, Monotonic, Position};
 use tokio::sync::oneshot;
 
 use super::settlement::{RETRY, Receipts, SETTLEMENT_TIMEOUT, give_back};
-use crate::clock::{
-    millis, {self},
-};
+use crate::clock::{self, millis};
 use crate::error::Result;
 use crate::events::{ChangeFeed, FeedItem, Filter, Start};
 use crate::handle::Handle;

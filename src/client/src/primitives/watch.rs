@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::stream::{
-    BoxStream, SelectAll, {self},
-};
+use futures::stream::{self, BoxStream, SelectAll};
 use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_types::{ErrorCode, Index, PartitionId, Position};
 

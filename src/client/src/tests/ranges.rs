@@ -1,8 +1,6 @@
 //! Tests of listings by range.
 
-use std::ops::Bound::{
-    Excluded, Included, Unbounded, {self},
-};
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::ops::RangeBounds as _;
 
 use futures::StreamExt as _;

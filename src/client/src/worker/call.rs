@@ -13,9 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
 use tracing::{Instrument as _, Span};
 
-use super::calls::{
-    Key, Running, {self},
-};
+use super::calls::{self, Key, Running};
 use super::held::{Claim, Held};
 use super::job::{Answer, Job};
 use super::pool::{PAUSE, Phase, Pool};

@@ -6,9 +6,7 @@ use synod_proto::primitive::v1::{MessageState, PrimitiveReference};
 use synod_types::{DEFAULT_APPLICATION, Error, ErrorCode, PrimitiveKind, PrimitiveName, shortened};
 
 use super::json::LIST_MAX;
-use super::table::{
-    Row, {self},
-};
+use super::table::{self, Row};
 use crate::parameters::{Parameters, invalid};
 
 /// The `limit` of a request without this parameter.

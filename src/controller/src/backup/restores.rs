@@ -17,9 +17,7 @@ use synod_types::{Error, PartitionId};
 use tokio::time::Instant;
 
 use super::Restore;
-use crate::decide::predecessor::{
-    Choice, {self},
-};
+use crate::decide::predecessor::{self, Choice};
 use crate::membership::{Action, NewMember, Nodes, Step};
 
 /// Delay after the first failure. It doubles up to the maximum, because each attempt can download the whole backup.

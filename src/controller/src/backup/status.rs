@@ -6,9 +6,7 @@ use synod_api::v1alpha1::{BackupGap, BackupStatus, Verification};
 use synod_backup::format_time;
 use synod_proto::admin::v1 as wire;
 
-use crate::message::{
-    Problem, join_names, summarize, {self},
-};
+use crate::message::{self, Problem, join_names, summarize};
 
 /// The end of the window moves constantly. Alone, it changes the status only after this time.
 const UNTIL_STEP_SECONDS: i64 = 60;

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_proto::admin::v1::{
-    StatusResponse, {self as admin},
-};
+use synod_proto::admin::v1::{self as admin, StatusResponse};
 use synod_proto::controller::v1 as wire;
 use synod_types::space::{FREE_VOLUME, Volume, pressure};
 use synod_types::{Limits, PartitionId, StatePressure};

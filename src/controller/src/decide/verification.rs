@@ -5,9 +5,7 @@ use std::time::Duration;
 use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_proto::admin::v1::BackupStatus;
 
-use crate::backup::status::{
-    Leaders, {self},
-};
+use crate::backup::status::{self, Leaders};
 
 /// Maximum time until a failed verification is repeated.
 const RETRY: Duration = Duration::from_secs(3_600);

@@ -7,9 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
-use synod_api::v1alpha1::manifest::{
-    Object, {self},
-};
+use synod_api::v1alpha1::manifest::{self, Object};
 use synod_proto::atomix_2019::controller::controller_service_server::{
     ControllerService, ControllerServiceServer,
 };

@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use synod_api::v1alpha1::manifest::{
-    Object, {self},
-};
+use synod_api::v1alpha1::manifest::{self, Object};
 use synod_proto::controller::v1::controller_server::{Controller, ControllerServer};
 use synod_proto::controller::v1::{
     CreateGroupRequest, CreatePrimitiveRequest, DeleteGroupRequest, DeleteGroupResponse,

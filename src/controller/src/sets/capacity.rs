@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use synod_types::StatePressure;
-use synod_types::space::{
-    arrival_bytes, data_bytes, usable_bytes, {self},
-};
+use synod_types::space::{self, arrival_bytes, data_bytes, usable_bytes};
 
 use super::{Obstacle, Placement, SetNode, Sets};
 use crate::decide::usage::Usage;

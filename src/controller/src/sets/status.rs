@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
-use synod_api::v1alpha1::{
-    SetsStatus, {self},
-};
+use synod_api::v1alpha1::{self, SetsStatus};
 use synod_proto::controller::v1 as wire;
 
 use super::{Layout, Obstacle, Placement};

@@ -2,9 +2,7 @@
 //!
 //! The first pages describe the whole file. So write it twice: first to nowhere, which gives its [`Layout`].
 
-use std::io::{
-    Write, {self},
-};
+use std::io::{self, Write};
 
 use bytes::BufMut as _;
 

@@ -13,8 +13,8 @@ use synod_proto::atomix_2019::headers::ResponseHeader;
 use synod_proto::election::v1 as synod;
 use synod_proto::election::v1::Term;
 use synod_proto::election::v1::election_server::Election;
+use synod_proto::map::v1 as map;
 use synod_proto::map::v1::map_server::Map;
-use synod_proto::map::v1::{self as map};
 use synod_proto::primitive::v1::PrimitiveReference;
 use synod_types::ErrorCode;
 use tonic::{Request, Response, Status};
@@ -23,9 +23,7 @@ use super::events::{Events, Watch, until_available, until_closed};
 use super::headers::unless;
 use super::service::service;
 use super::session::Call;
-use crate::atomix::terms::{
-    LastTerm, {self},
-};
+use crate::atomix::terms::{self, LastTerm};
 
 /// The ID that a client has given to a candidate.
 fn id_of(candidate: &str) -> &str {

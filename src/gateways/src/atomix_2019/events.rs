@@ -8,9 +8,7 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::stream::{
-    BoxStream, StreamExt as _, {self},
-};
+use futures::stream::{self, BoxStream, StreamExt as _};
 use synod_node::UnaryService;
 use synod_proto::atomix_2019::headers::ResponseHeader;
 use synod_proto::{election, map, set, stream as log, value};

@@ -17,9 +17,7 @@ use super::errors::status;
 use super::ownership::Caller;
 use super::streams::Responses;
 use super::{Answer, Gateway};
-use crate::atomix::terms::{
-    LastTerm, {self},
-};
+use crate::atomix::terms::{self, LastTerm};
 
 /// The entry of an election in the map of terms.
 struct StoredTerm {

@@ -4,13 +4,9 @@ use futures::{FutureExt as _, StreamExt as _};
 use synod_client::map::{Change, Entry as Found, Transaction, TransactionResult};
 use synod_client::{Map as Handle, PrimitiveKind, Version, Versioned, Watched};
 use synod_proto::atomix_v4::map::v1::commit_request::operation::Operation as What;
-use synod_proto::atomix_v4::map::v1::commit_request::{
-    Operation, {self},
-};
+use synod_proto::atomix_v4::map::v1::commit_request::{self, Operation};
 use synod_proto::atomix_v4::map::v1::commit_response::result::Result as Done;
-use synod_proto::atomix_v4::map::v1::commit_response::{
-    Result as CommitResult, {self},
-};
+use synod_proto::atomix_v4::map::v1::commit_response::{self, Result as CommitResult};
 use synod_proto::atomix_v4::map::v1::event::{Event as WireChange, Inserted, Removed, Updated};
 use synod_proto::atomix_v4::map::v1::map_server::Map;
 use synod_proto::atomix_v4::map::v1::maps_server::Maps;

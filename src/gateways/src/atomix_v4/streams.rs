@@ -1,8 +1,6 @@
 //! Streams of changes and entries.
 
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _};
 use synod_client::{Event, EventStream, Result};
 use tonic::{Code, Response, Status};

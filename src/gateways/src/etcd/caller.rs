@@ -24,9 +24,7 @@ use super::Settings;
 use super::calls::Calls;
 use super::errors::{awaiting_import, etcd, status};
 use super::feed::Feed;
-use super::identity::{
-    Credentials, TokenKey, rare_header, {self},
-};
+use super::identity::{self, Credentials, TokenKey, rare_header};
 use super::life::Gate;
 use super::snapshot::Snapshots;
 use super::watch_memory::WatchMemory;

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use synod_proto::etcd::etcdserverpb::request_op::Request as Operation;
 use synod_proto::etcd::etcdserverpb::{PutRequest, TxnRequest, TxnResponse};
 use synod_proto::etcd::v3electionpb::election_server::Election;

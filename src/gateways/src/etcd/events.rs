@@ -4,8 +4,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use synod_proto::etcd::etcdserverpb::watch_create_request::FilterType;
 use synod_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use synod_proto::etcd::mvccpb;
 use synod_proto::etcd::mvccpb::event::EventType;
-use synod_proto::etcd::mvccpb::{self};
 use tonic::Status;
 use tonic::codec::{DecodeBuf, Decoder};
 

@@ -13,9 +13,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use synod_types::shortened;
 use tonic::Status;
 
-use super::json::{
-    failure, {self},
-};
+use super::json::{self, failure};
 use super::{host, http};
 
 /// The response for an unknown path outside the JSON gateway.

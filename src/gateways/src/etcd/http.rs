@@ -12,9 +12,7 @@ use tokio::time::timeout;
 use super::VERSION;
 use super::caller::Gateway;
 use super::front::NOT_FOUND;
-use super::life::{
-    READ_TIMEOUT, {self},
-};
+use super::life::{self, READ_TIMEOUT};
 use super::maintenance::is_full;
 
 /// The paths and their handlers. Everyone can use them.

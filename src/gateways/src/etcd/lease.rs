@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::etcd::etcdserverpb::lease_server::Lease;
 use synod_proto::etcd::etcdserverpb::*;

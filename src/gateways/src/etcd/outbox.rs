@@ -14,9 +14,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::StreamExt as _;
 use http_body_util::BodyExt as _;
 use prost::Message as _;
-use prost::encoding::{
-    WireType, {self},
-};
+use prost::encoding::{self, WireType};
 use synod_proto::etcd::etcdserverpb::WatchResponse;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt as _;
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use prost::Message as _;
 use synod_node::{Chunks, Unread};
 use synod_proto::etcd::etcdserverpb::RangeResponse;

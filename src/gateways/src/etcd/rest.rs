@@ -9,9 +9,7 @@ use axum::BoxError;
 use axum::body::HttpBody;
 use axum::http::{HeaderMap, Response};
 use bytes::{BufMut as _, Bytes};
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;

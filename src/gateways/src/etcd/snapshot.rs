@@ -7,17 +7,13 @@
 //! All file operations are on another thread. The replica is read before anything is sent, so a slow client cannot make the
 //! revision too old.
 
-use std::io::{
-    BufWriter, Write, {self},
-};
+use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use synod_etcd_file::Builder;
 use synod_node::{Primitives, read_whole_revisions};
 use synod_proto::etcd::etcdserverpb::SnapshotResponse;
@@ -27,9 +23,7 @@ use synod_proto::keyspace::v1::{ChangesRequest, ExportRequest, ExportResponse, R
 use synod_proto::primitive::v1::query::Operation;
 use synod_types::Index;
 use tokio::sync::Semaphore;
-use tokio::sync::mpsc::{
-    Receiver, Sender, {self},
-};
+use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;

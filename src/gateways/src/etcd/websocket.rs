@@ -14,9 +14,7 @@ use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures::stream::{
-    BoxStream, SplitSink, SplitStream, {self},
-};
+use futures::stream::{self, BoxStream, SplitSink, SplitStream};
 use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;

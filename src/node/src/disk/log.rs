@@ -5,9 +5,7 @@
 
 use synod_protocol::{Entry, EntryKind, Persist, Token};
 use synod_storage::LogSpace;
-use synod_storage::wal::{
-    Batch, Preparation, SnapshotMark, Wal, WalError, {self},
-};
+use synod_storage::wal::{self, Batch, Preparation, SnapshotMark, Wal, WalError};
 use synod_types::{LogIndex, MemberId, Term};
 
 /// A request to the log.

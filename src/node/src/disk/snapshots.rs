@@ -17,9 +17,7 @@ use crate::disk::replica_dir::{ReplicaDir, ReplicaDirError};
 use crate::host::driver::{DriverContext, Mail};
 use crate::host::inbox::Inbox;
 use crate::net::dialer::reason;
-use crate::net::peers::{
-    Address, Peers, {self},
-};
+use crate::net::peers::{self, Address, Peers};
 use crate::telemetry::metrics::SnapshotOperation;
 
 const CHUNK_BYTES: u32 = 512 << 10;

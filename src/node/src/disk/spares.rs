@@ -1,11 +1,7 @@
 //! Prepares the next segment of a log on a thread of its own, so that no write waits for the zeros or for their syncs.
 
-use std::sync::mpsc::{
-    RecvTimeoutError, Sender, {self},
-};
-use std::thread::{
-    JoinHandle, {self},
-};
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use synod_storage::SpareFiller;

@@ -7,13 +7,9 @@
 use std::convert::Infallible;
 
 use axum::body::{Body, BodyDataStream};
-use axum::http::{
-    HeaderMap, HeaderValue, header, {self},
-};
+use axum::http::{self, HeaderMap, HeaderValue, header};
 use bytes::{Buf as _, BufMut as _, Bytes};
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _};
 use http_body::Frame;
 use http_body_util::StreamBody;

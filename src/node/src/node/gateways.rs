@@ -24,9 +24,7 @@ use crate::config::ListenError;
 use crate::memory::requests;
 use crate::net::accept::connection_limit;
 use crate::net::gateway_server;
-use crate::net::tls::{
-    ETCD, Port, Tls, {self},
-};
+use crate::net::tls::{self, ETCD, Port, Tls};
 use crate::service::access::{Authenticator, ClientAccess};
 use crate::service::etcd_probe::Admission;
 use crate::service::{GatewayRoutes, Primitives};

@@ -41,9 +41,7 @@ use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running};
 use crate::host::{Host, backup};
 use crate::net::tls::{Peer, PeerCertificate, PeerIdentity, Tls};
 use crate::service::access::Authenticator;
-use crate::service::access::revocations::{
-    Revocations, {self},
-};
+use crate::service::access::revocations::{self, Revocations};
 use crate::service::status;
 use crate::telemetry::audit::calls::Notes;
 

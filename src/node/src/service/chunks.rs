@@ -9,9 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use synod_proto::primitive::v1::{Scan, scan};
-use synod_proto::session::v1::{
-    Consistency, Reply, reply, request, {self as session},
-};
+use synod_proto::session::v1::{self as session, Consistency, Reply, reply, request};
 use synod_types::{Error, ErrorCode, Index};
 use tokio::time::{sleep, timeout_at};
 

@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use synod_proto::admin::v1::etcd_probe_server::EtcdProbe;
 use synod_proto::admin::v1::{HandshakeRequest, HandshakeResponse, TrustRequest, TrustResponse};
 use synod_proto::crypto;

@@ -7,9 +7,7 @@
 
 use std::future::ready;
 
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::session::v1::{ClientFrame, Consistency, Reply, Request, ServerFrame, reply, request};
 use synod_proto::types::v1::{Error as WireError, LeaderHint};

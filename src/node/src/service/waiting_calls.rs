@@ -11,9 +11,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
 use futures::FutureExt as _;
-use futures::future::{
-    BoxFuture, {self},
-};
+use futures::future::{self, BoxFuture};
 use http_body_util::BodyExt as _;
 use parking_lot::Mutex;
 use synod_types::Reason;

@@ -17,9 +17,7 @@ use synod_replica::{Replica, Status, Unfit};
 use synod_types::space::Volume;
 use synod_types::{MemberId, Quorums};
 
-use super::backlogs::{
-    Backlogs, Named, {self},
-};
+use super::backlogs::{self, Backlogs, Named};
 use super::metrics::IntGauge;
 use super::sampler::Sampler;
 

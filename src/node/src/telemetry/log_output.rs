@@ -5,9 +5,7 @@
 //! beyond the bound are dropped and counted, and the log reports their number when the output continues.
 
 use std::cell::Cell;
-use std::io::{
-    Write, {self},
-};
+use std::io::{self, Write};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 

@@ -507,9 +507,7 @@ mod tests {
     use synod_primitives::Placement;
     use synod_proto::types::v1::Member;
     use synod_protocol::Start;
-    use synod_protocol::raft::{
-        Raft, {self},
-    };
+    use synod_protocol::raft::{self, Raft};
     use synod_replica::machine::Machine;
     use synod_replica::{BootstrapConfiguration, Configuration, Features, History, Options};
     use synod_storage::state::MemoryStore;

@@ -1,8 +1,6 @@
 //! Repeats a count that is too slow for the thread of a replica.
 
-use std::sync::mpsc::{
-    Receiver, TryRecvError, {self},
-};
+use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};

@@ -240,9 +240,7 @@ mod tests {
     use prost::Message as _;
     use synod_proto::map::v1::PutRequest;
     use synod_proto::primitive::v1::command::Operation;
-    use synod_proto::session::v1::{
-        Propose, {self as session},
-    };
+    use synod_proto::session::v1::{self as session, Propose};
 
     use super::*;
 

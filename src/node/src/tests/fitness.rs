@@ -4,22 +4,16 @@ use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::counter::v1::{GetResponse, WatchRequest};
+use synod_proto::lock::v1 as lock;
 use synod_proto::lock::v1::lock_client::LockClient;
-use synod_proto::lock::v1::{self as lock};
 use synod_proto::peer::v1::peer_server::{Peer, PeerServer};
-use synod_proto::peer::v1::{
-    Frame, FrameResponse, message, {self as peer},
-};
+use synod_proto::peer::v1::{self as peer, Frame, FrameResponse, message};
 use synod_proto::primitive::v1::query;
 use synod_proto::session::v1::session_client::SessionClient;
-use synod_proto::session::v1::{
-    ClientFrame, ServerFrame, request, {self as session},
-};
+use synod_proto::session::v1::{self as session, ClientFrame, ServerFrame, request};
 use synod_protocol::MessageKind;
 use synod_types::{Index, PrimitiveId, PrimitiveKind};
 use tokio::net::{TcpListener, TcpStream};

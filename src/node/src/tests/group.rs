@@ -8,7 +8,7 @@ use prost::Message as _;
 use synod_proto::election::v1::election_client::ElectionClient;
 use synod_proto::group::v1::group_client::GroupClient;
 use synod_proto::group::v1::{
-    WholeRequest, acquire_all_request, combine_request, consume_request, {self as group},
+    self as group, WholeRequest, acquire_all_request, combine_request, consume_request,
 };
 use synod_proto::map::v1::map_client::MapClient;
 use synod_proto::map::v1::transact_request::{Operation as Part, operation};

@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 use synod_proto::queue::v1::PushRequest;
 use synod_proto::queue::v1::queue_client::QueueClient;
 
-use synod_harness::http::{
-    Response, {self},
-};
+use synod_harness::http::{self, Response};
 use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, Role};
 
 use super::*;

@@ -2,23 +2,19 @@
 
 use std::sync::{Arc, Mutex};
 
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 use synod_proto::counter::v1::{IncrementResponse, WatchRequest};
+use synod_proto::group::v1 as group;
 use synod_proto::group::v1::group_client::GroupClient;
-use synod_proto::group::v1::{self as group};
+use synod_proto::lock::v1 as lock;
 use synod_proto::lock::v1::lock_client::LockClient;
-use synod_proto::lock::v1::{self as lock};
+use synod_proto::queue::v1 as queue;
 use synod_proto::queue::v1::queue_client::QueueClient;
-use synod_proto::queue::v1::{self as queue};
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::session_server::{Session, SessionServer};
-use synod_proto::session::v1::{
-    ClientFrame, Reply, ServerFrame, reply, request, {self as session},
-};
+use synod_proto::session::v1::{self as session, ClientFrame, Reply, ServerFrame, reply, request};
 use synod_proto::types::v1::Kind;
 use synod_types::Reason;
 use tokio::net::TcpListener;

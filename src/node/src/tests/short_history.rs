@@ -2,13 +2,9 @@
 
 use synod_proto::lock::v1::acquire_response::Outcome;
 use synod_proto::lock::v1::lock_client::LockClient;
-use synod_proto::lock::v1::{
-    AcquireRequest, Mode, ReleaseRequest, {self as lock},
-};
+use synod_proto::lock::v1::{self as lock, AcquireRequest, Mode, ReleaseRequest};
 use synod_proto::queue::v1::queue_client::QueueClient;
-use synod_proto::queue::v1::{
-    PushRequest, ReceiveRequest, {self as queue},
-};
+use synod_proto::queue::v1::{self as queue, PushRequest, ReceiveRequest};
 use synod_proto::session::v1::OpenRequest;
 use synod_proto::session::v1::session_client::SessionClient;
 

@@ -8,9 +8,7 @@ use synod_proto::map::v1::transact_request::{Operation as Part, operation};
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Command, Create, Query};
-use synod_proto::session::v1::{
-    reply, request, {self as session},
-};
+use synod_proto::session::v1::{self as session, reply, request};
 use synod_types::{Error, PrimitiveId, PrimitiveKind};
 
 use super::*;

@@ -23,9 +23,7 @@ use tokio::sync::watch;
 
 use super::certificates::{CaBundle, CertificateAuthority, TlsCredentials};
 use super::group::{ADMIN_PORT, ATOMIX_2019_PORT, HIBERNATION_MESSAGE};
-use synod_controller::revocations::{
-    Credential, {self},
-};
+use synod_controller::revocations::{self, Credential};
 use synod_controller::service::{Catalog, ClientCertificate, Directory, GroupKey, Groups, TtlCache};
 
 /// How long the certificates of the operator are cached, and how many.

@@ -58,9 +58,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, LocalBoxFuture};
 use futures::{FutureExt as _, StreamExt as _};
 use kube::client::{Body, ClientBuilder};
-use kube::runtime::controller::{
-    Action as Next, ReconcileReason, ReconcileRequest, {self},
-};
+use kube::runtime::controller::{self, Action as Next, ReconcileReason, ReconcileRequest};
 use kube::runtime::events::{Recorder, Reporter};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Client, Config, Resource, ResourceExt as _};

@@ -1,7 +1,7 @@
 //! A pod as the operator reads it. To save memory, these types leave out the fields of the spec that no code needs.
 
 use k8s_openapi::api::core::v1::{
-    PodReadinessGate, PodStatus, ResourceRequirements, TopologySpreadConstraint, {self},
+    self, PodReadinessGate, PodStatus, ResourceRequirements, TopologySpreadConstraint,
 };
 use kube::Resource;
 use kube::api::ObjectMeta;

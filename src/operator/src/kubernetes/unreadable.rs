@@ -14,9 +14,7 @@ use kube::runtime::watcher;
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use synod_api::conditions::{
-    reasons, {self},
-};
+use synod_api::conditions::{self, reasons};
 use synod_api::names;
 use synod_api::v1alpha1::PartitionGroup;
 

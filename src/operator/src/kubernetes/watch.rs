@@ -10,13 +10,9 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::stream::{
-    BoxStream, StreamExt as _, {self},
-};
+use futures::stream::{self, BoxStream, StreamExt as _};
 use kube::client::Body;
-use kube::runtime::watcher::{
-    Event, {self},
-};
+use kube::runtime::watcher::{self, Event};
 use kube::{Api, Client, Resource};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;

@@ -1,8 +1,6 @@
 //! Messages on a socket. Each one follows its length: 4 bytes, big-endian.
 
-use std::io::{
-    Read, Write, {self},
-};
+use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

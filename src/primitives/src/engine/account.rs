@@ -15,8 +15,8 @@ use synod_types::{PrimitiveId, Reason};
 
 use crate::engine::context::{Environment, Failure, Outcome, decode, encode};
 use crate::engine::metered::Metered;
+use crate::engine::registry;
 use crate::engine::registry::sizes::sizes;
-use crate::engine::registry::{self};
 use crate::records::keys;
 
 // All replicas must use the same numbers.

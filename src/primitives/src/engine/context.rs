@@ -18,9 +18,7 @@ use crate::engine::meter::Meter;
 use crate::engine::references::{Holder, Payloads};
 use crate::engine::{metered, ownership, quota, registry, timers};
 use crate::features::cache::Cache;
-use crate::records::keys::{
-    Record, Timer, {self},
-};
+use crate::records::keys::{self, Record, Timer};
 use crate::records::purge::Purge;
 use crate::records::{contents, deadlines};
 

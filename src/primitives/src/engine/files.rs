@@ -11,9 +11,7 @@ use synod_types::{PrimitiveId, PrimitiveKind};
 use crate::Change;
 use crate::engine::apply::{expect_no_rejection, remove_unused};
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
-use crate::engine::metered::{
-    Metered, {self},
-};
+use crate::engine::metered::{self, Metered};
 use crate::engine::registry;
 use crate::engine::state_machine::state_machine;
 use crate::features::transfers::TRANSFERS;

@@ -9,9 +9,7 @@ use synod_storage::state::{
 use synod_storage::{Piece, Replaced};
 
 use crate::engine::context::{Failure, Outcome};
-use crate::engine::meter::{
-    Meter, {self},
-};
+use crate::engine::meter::{self, Meter};
 
 /// The work of finding a key.
 const LOOKUP: u64 = 300;

@@ -8,14 +8,10 @@ use synod_storage::state::{Fault, StateRead};
 use synod_types::{Error, PrimitiveId};
 
 use crate::engine::context::{Environment, Failure, Outcome, View};
-use crate::engine::metered::{
-    Metered, {self},
-};
+use crate::engine::metered::{self, Metered};
 use crate::engine::registry;
 use crate::engine::state_machine::{encode, not_supported, state_machine};
-use crate::features::transfers::{
-    TRANSFERS, {self},
-};
+use crate::features::transfers::{self, TRANSFERS};
 
 /// A query for one primitive type, implemented by its request message.
 pub(crate) trait Execute {
@@ -75,9 +71,7 @@ mod tests {
     use synod_types::{ErrorCode, PrimitiveKind, SessionId};
 
     use super::*;
-    use crate::records::keys::{
-        Record, {self},
-    };
+    use crate::records::keys::{self, Record};
     use crate::testing::Machine;
 
     /// Otherwise, the benchmarks measure errors or misses.

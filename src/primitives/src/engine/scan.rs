@@ -11,9 +11,7 @@ use crate::engine::registry;
 use crate::engine::state_machine::{not_supported, state_machine};
 use crate::kinds::keyspace::Reading;
 use crate::records::item::Item;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 use crate::records::purge;
 
 /// Maximum number of items in a chunk.

@@ -3,9 +3,7 @@
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
 use synod_types::{FeatureLevel, Index, LogTime, PastFeature, PrimitiveId};
 
-use crate::records::keys::{
-    Timer, {self},
-};
+use crate::records::keys::{self, Timer};
 
 const FORMAT: u8 = 1;
 

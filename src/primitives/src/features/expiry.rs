@@ -8,9 +8,7 @@ use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome, View};
 use crate::engine::state_machine::StateMachine;
 pub(crate) use crate::records::deadlines::disarm;
-use crate::records::deadlines::{
-    alarm, {self},
-};
+use crate::records::deadlines::{self, alarm};
 use crate::records::keys::Timer;
 
 /// Whether the data of a primitive expires.

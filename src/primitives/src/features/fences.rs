@@ -24,9 +24,7 @@ use synod_types::{ErrorCode, PastFeature, PrimitiveId, PrimitiveKind, Reason};
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::{quota, registry};
 use crate::features::fence_window::Window;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// Maximum number of tokens among the records of the primitive. Before feature level 4, no further lock can guard it.
 const LOCKS_MAX: usize = 1_000;

@@ -14,9 +14,7 @@ use crate::engine::context::{Environment, Failure, Outcome, View};
 use crate::engine::recovery::all_primitives;
 use crate::features::transfers::{TRANSFERS, committed_source};
 use crate::kinds::map::participants_of;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// How far a transaction has come on one partition. The numbers are persisted in backups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

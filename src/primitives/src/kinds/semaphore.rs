@@ -17,9 +17,7 @@ use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
-use crate::kinds::lock::{
-    Lock, {self},
-};
+use crate::kinds::lock::{self, Lock};
 use crate::records::keys::Timer;
 
 /// Maximum number of permits.

@@ -12,9 +12,7 @@ use synod_types::LogTime;
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::query::Execute;
 use crate::engine::timers::StoredTimer;
-use crate::features::cache::{
-    CacheEntries, CacheEntry, {self},
-};
+use crate::features::cache::{self, CacheEntries, CacheEntry};
 use crate::features::undo::times::{Shift, Translate};
 use crate::features::usage;
 use crate::records::deadlines;

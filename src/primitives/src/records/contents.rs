@@ -13,12 +13,8 @@ use synod_storage::state::{Fault, KeyRange, StateStore, Table};
 use synod_types::{Limits, PastFeature, PrimitiveId};
 
 use crate::engine::context::Environment;
-use crate::engine::timers::{
-    Due, {self},
-};
-use crate::records::keys::{
-    Record, Timer, {self},
-};
+use crate::engine::timers::{self, Due};
+use crate::records::keys::{self, Record, Timer};
 
 /// What can be discarded, and in which steps. All replicas must use the same numbers.
 struct Steps {

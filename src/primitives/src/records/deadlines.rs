@@ -9,9 +9,7 @@ use synod_types::LogTime;
 
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::timers::StoredTimer;
-use crate::records::keys::{
-    Record, Timer, {self},
-};
+use crate::records::keys::{self, Record, Timer};
 
 const FORMAT: u8 = 1;
 

@@ -6,9 +6,7 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 
-use raft::eraftpb::{
-    ConfState, EntryType, {self},
-};
+use raft::eraftpb::{self, ConfState, EntryType};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use synod_types::{LogIndex, MemberId, Term};
 

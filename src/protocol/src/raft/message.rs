@@ -7,9 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use raft::eraftpb::{
-    MessageType, {self},
-};
+use raft::eraftpb::{self, MessageType};
 use synod_types::{LogIndex, MemberId, Term};
 
 use super::log;

@@ -6,9 +6,7 @@
 
 use std::collections::VecDeque;
 
-use raft::eraftpb::{
-    EntryType, MessageType, {self},
-};
+use raft::eraftpb::{self, EntryType, MessageType};
 use synod_types::{LogIndex, MemberId, Term};
 
 use super::{Raft, log};

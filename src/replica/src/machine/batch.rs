@@ -4,9 +4,7 @@
 //! clients send them again. So an entry does at most [`ENTRY_WORK`], and what its last command or timer needs.
 
 use bytes::Bytes;
-use synod_primitives::{
-    Meter, StepObserver, {self as primitives},
-};
+use synod_primitives::{self as primitives, Meter, StepObserver};
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{OpenSession, Proposal, Restriction};
 use synod_proto::primitive::v1::command::Operation;
@@ -19,13 +17,9 @@ use synod_types::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::chosen_sessions::{
-    Name, {self},
-};
+use super::chosen_sessions::{self, Name};
 use super::results::Results;
-use super::sessions::{
-    Admission, {self},
-};
+use super::sessions::{self, Admission};
 use super::{Effects, Machine, Outcome, Wait};
 use crate::access;
 use crate::leader::wall_time::is_small_correction;

@@ -34,9 +34,7 @@ use synod_proto::stream::v1::{Acknowledgment, ConsumerOptions, Retention, Start,
 use synod_types::{Error, ErrorCode, Feature, FeatureLevel, LogIndex, PrimitiveKind, Term};
 
 use super::Machine;
-use super::commands::{
-    Decoder, Partial, {self},
-};
+use super::commands::{self, Decoder, Partial};
 
 /// What each level after [`FeatureLevel::OLDEST_SERVED`] added, in the order of the levels.
 const ADDED: &[Addition] = &[

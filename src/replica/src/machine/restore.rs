@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use synod_primitives::{
-    GAP, Loss, NUMBERS_PER_MS, Placement, TransactionStep, epoch, skip_lost, {self as primitives},
+    self as primitives, GAP, Loss, NUMBERS_PER_MS, Placement, TransactionStep, epoch, skip_lost,
 };
 use synod_proto::log::v1::BeginEpoch;
 use synod_proto::map::v1::Transaction;

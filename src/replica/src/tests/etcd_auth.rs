@@ -6,16 +6,10 @@ use synod_proto::etcd::etcdserverpb::{
     TxnRequest,
 };
 use synod_proto::keyspace::v1::change_users_request::Change;
-use synod_proto::keyspace::v1::{
-    ChangeUsersRequest, {self as keyspace},
-};
-use synod_proto::primitive::v1::{
-    Delete, Describe, Undo, options, scan, undo, {self as primitive},
-};
+use synod_proto::keyspace::v1::{self as keyspace, ChangeUsersRequest};
+use synod_proto::primitive::v1::{self as primitive, Delete, Describe, Undo, options, scan, undo};
 use synod_proto::session::v1 as session;
-use synod_types::AccessLevel::{
-    Administer, Read, Write, {self},
-};
+use synod_types::AccessLevel::{self, Administer, Read, Write};
 use synod_types::EtcdPermission;
 
 use super::*;

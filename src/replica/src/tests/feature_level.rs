@@ -3,12 +3,8 @@
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Proposal, RaiseFeatureLevel};
 use synod_proto::primitive::v1::options::OfType;
-use synod_proto::primitive::v1::{
-    Eviction, {self as primitive},
-};
-use synod_proto::stream::v1::{
-    ConsumerOptions, CreateConsumerRequest, consumer_options, {self as stream},
-};
+use synod_proto::primitive::v1::{self as primitive, Eviction};
+use synod_proto::stream::v1::{self as stream, ConsumerOptions, CreateConsumerRequest, consumer_options};
 use synod_protocol::{Entry, EntryKind};
 use synod_types::{Error, LogIndex, Term};
 

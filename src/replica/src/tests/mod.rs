@@ -42,9 +42,7 @@ use synod_proto::session::v1::{
     CancelWatch, Close, Consistency, KeepAlive, Open, Propose, Request, Watch, reply, request, watch,
 };
 use synod_proto::types::v1::Member;
-use synod_protocol::raft::{
-    Raft, {self},
-};
+use synod_protocol::raft::{self, Raft};
 use synod_protocol::{Persist, SnapshotMetadata, Start};
 use synod_storage::Piece;
 use synod_storage::state::{MemoryStore, StateStore, Table};

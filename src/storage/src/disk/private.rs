@@ -1,8 +1,6 @@
 //! Keeps the other users of a host out of a directory with data. The mode of that directory protects everything below it.
 
-use std::fs::{
-    Permissions, {self},
-};
+use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;

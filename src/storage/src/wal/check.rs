@@ -7,9 +7,7 @@ use parking_lot::Mutex;
 use synod_types::MemberId;
 
 use super::error::{Result, WalError};
-use super::segment::{
-    Header, {self},
-};
+use super::segment::{self, Header};
 use super::window::READ_BYTES;
 use super::{Lsn, record};
 use crate::disk::{Disk, DiskFile};

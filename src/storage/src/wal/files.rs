@@ -14,9 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
 
-use super::segment::{
-    PREPARING, {self},
-};
+use super::segment::{self, PREPARING};
 use crate::disk::{Disk, DiskFile, Result, remove_if_exists};
 
 /// Number of bytes that are filled at once if a segment is needed and none is ready.

@@ -24,9 +24,7 @@ use parking_lot::Mutex;
 use synod_types::{LogIndex, MemberId, Term};
 
 use super::error::{Result, WalError};
-use super::salvage::{
-    Remains, {self},
-};
+use super::salvage::{self, Remains};
 use super::{
     Batch, Entry, EntryKind, HardState, SnapshotMark, Wal, WalOptions, check, record, recovery, segment,
 };

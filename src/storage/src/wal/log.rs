@@ -12,15 +12,9 @@ use super::error::{Result, WalError};
 use super::extent::Extent;
 use super::files::{SegmentFiles, Spare, SpareFiller, zero_fill};
 use super::group::{BLOCK_BYTES, Group};
-use super::journal::{
-    Membership, {self},
-};
-use super::record::{
-    Body, Kind, PREAMBLE_BYTES, Place, {self},
-};
-use super::segment::{
-    Header, PREPARING, Segment, {self},
-};
+use super::journal::{self, Membership};
+use super::record::{self, Body, Kind, PREAMBLE_BYTES, Place};
+use super::segment::{self, Header, PREPARING, Segment};
 use super::space::small_segment_bytes;
 use super::{Batch, Entry, HardState, Lsn, Preparation, Recovered, SnapshotMark, WalOptions, recovery};
 use crate::disk::{DirLock, Disk, DiskError, remove_if_exists};

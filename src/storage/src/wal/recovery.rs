@@ -46,13 +46,9 @@ use synod_types::{LogIndex, MemberId};
 use super::backlog::{Location, Unread};
 use super::error::{Result, WalError};
 use super::group::BLOCK_BYTES;
-use super::record::{
-    ALIGNMENT_BYTES, {self},
-};
+use super::record::{self, ALIGNMENT_BYTES};
 use super::replay::Replay;
-use super::segment::{
-    Header, Segment, Start, {self},
-};
+use super::segment::{self, Header, Segment, Start};
 use super::window::Window;
 use super::{Lsn, Recovered, WalOptions};
 use crate::disk::Disk;

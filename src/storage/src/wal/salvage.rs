@@ -10,12 +10,8 @@ use synod_types::{LogIndex, MemberId};
 
 use super::error::{Result, WalError};
 use super::group::BLOCK_BYTES;
-use super::record::{
-    ALIGNMENT_BYTES, Decoded, {self},
-};
-use super::segment::{
-    Start, {self},
-};
+use super::record::{self, ALIGNMENT_BYTES, Decoded};
+use super::segment::{self, Start};
 use super::{Entry, Lsn};
 use crate::disk::{Disk, read_all};
 

@@ -2,9 +2,7 @@
 
 use std::path::Path;
 
-use super::record::{
-    HEADER_BYTES, {self},
-};
+use super::record::{self, HEADER_BYTES};
 use crate::disk::{Disk, DiskFile, Result};
 
 /// Number of bytes that are read at once, unless a record is larger.

@@ -14,9 +14,7 @@ use serde_json::{Value, json};
 use synod_api::v1alpha1::{PartitionGroup, Primitive};
 use tokio::time::sleep;
 
-use super::snapshot::{
-    Snapshot, TRIGGER, {self},
-};
+use super::snapshot::{self, Snapshot, TRIGGER};
 use crate::control_plane::ControlPlane;
 use crate::kill_switch::{KillSwitch, Moment};
 use crate::proxy::{Decision, Proxy};

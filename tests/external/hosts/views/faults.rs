@@ -1,9 +1,7 @@
 //! The faults, and their repair.
 
 use std::fs::File;
-use std::io::{
-    Read as _, {self},
-};
+use std::io::{self, Read as _};
 use std::path::Path;
 
 use synod_tests::running::Paused;

@@ -10,9 +10,7 @@ use synod_proto::primitive::v1::scan::Operation as Listing;
 use synod_proto::primitive::v1::{Command, Create, Delete, Query, Scan};
 use synod_proto::samples::{Draft, Samples, SeededRandom, typical};
 use synod_proto::session::v1::request::Body;
-use synod_proto::session::v1::{
-    ClientFrame, Consistency, Hello, Propose, Request, {self as session},
-};
+use synod_proto::session::v1::{self as session, ClientFrame, Consistency, Hello, Propose, Request};
 use synod_proto::{counter, election, lock, map, set, value};
 use synod_storage::state::{MemoryStore, StateRead as _, StateStore as _};
 use synod_types::{
@@ -140,8 +138,8 @@ pub fn creations() -> Vec<Vec<u8>> {
 /// Commands that use these primitives. They are fixed, because the stored seeds also detect changes of the format.
 pub fn commands() -> Vec<Vec<u8>> {
     use PrimitiveKind::{Counter, Election, Lock, Map, Set, Value};
+    use map::v1::transact_request;
     use map::v1::transact_request::operation::Operation as Part;
-    use map::v1::transact_request::{self};
     let put = |key: &str| map::v1::PutRequest {
         key: key.into(),
         value: b"value".as_slice().into(),

@@ -5,9 +5,7 @@ use rustix::process::Signal;
 use synod_harness::Certificates;
 use synod_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use synod_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, StatusRequest};
-use tokio::io::{
-    AsyncReadExt as _, AsyncWriteExt as _, {self},
-};
+use tokio::io::{self, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::client::put;

@@ -4,9 +4,7 @@
 //! find rare bugs, and the real limits and waits.
 #![allow(clippy::panic)]
 
-use std::env::{
-    VarError, {self},
-};
+use std::env::{self, VarError};
 use std::str::FromStr;
 
 /// Whether the tests run with the full effort.

@@ -1,8 +1,6 @@
 //! Nodes and other servers as processes.
 
-use std::fs::{
-    File, {self},
-};
+use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 

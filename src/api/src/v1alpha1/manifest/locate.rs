@@ -5,13 +5,9 @@
 
 use std::fmt;
 
-use serde::de::{
-    DeserializeSeed, EnumAccess, IgnoredAny, MapAccess, SeqAccess, Visitor, {self},
-};
+use serde::de::{self, DeserializeSeed, EnumAccess, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use super::parse::{
-    Syntax, {self},
-};
+use super::parse::{self, Syntax};
 use crate::validation::Step;
 
 /// A line and a column in characters: 1, 2, 3…

@@ -5,21 +5,13 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::document::{
-    Document, {self},
-};
-use super::locate::{
-    Position, {self},
-};
-use super::parse::{
-    Malformed, Syntax, {self},
-};
+use super::document::{self, Document};
+use super::locate::{self, Position};
+use super::parse::{self, Malformed, Syntax};
 use super::{
     Diagnostic, FILE_BYTES_MAX, Manifest, ManifestError, Report, Severity, characters, object, sources,
 };
-use crate::validation::{
-    Finding, PROBLEMS_MAX, Step, {self},
-};
+use crate::validation::{self, Finding, PROBLEMS_MAX, Step};
 use crate::{Location, Problem};
 
 /// Maximum number of errors of one file in a report.

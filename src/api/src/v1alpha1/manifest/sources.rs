@@ -1,9 +1,7 @@
 //! Reads files, directories and standard input.
 
 use std::fs::File;
-use std::io::{
-    Read, {self},
-};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use super::FILE_BYTES_MAX;

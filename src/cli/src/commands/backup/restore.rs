@@ -7,9 +7,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 use synod_api::API_VERSION;
-use synod_api::v1alpha1::manifest::{
-    Severity, {self},
-};
+use synod_api::v1alpha1::manifest::{self, Severity};
 use synod_api::v1alpha1::{LATEST, PARTITIONS_MAX};
 use synod_backup::{Credentials, Repository, format_time, source_warning};
 use synod_client::controller::Group;

@@ -10,9 +10,7 @@ use synod_client::keyspace::Step;
 use synod_client::stream::NewMessage;
 use synod_client::{Hash, IndexedMap, Keyspace, List, Map, MultiMap, Queue, Result, Set, Stream};
 
-use super::entry::Accepts::{
-    Anything, Key, Name, Text, {self},
-};
+use super::entry::Accepts::{self, Anything, Key, Name, Text};
 use super::entry::{
     Columns, EXPIRES_AT, Entry, HEADERS, KEY_EXPIRES_AT, LIST_EXPIRES_AT, OPTIONS, PRIORITY, RECORD, text,
     until,

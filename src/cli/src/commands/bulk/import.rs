@@ -18,9 +18,7 @@ use synod_client::ErrorCode;
 
 use super::entry::{EXPIRES_AT, Entry, KEY_EXPIRES_AT, LIST_EXPIRES_AT, TTL_LEFT, until};
 use super::format::{Layout, Syntax};
-use super::settings::{
-    Settings, {self},
-};
+use super::settings::{self, Settings};
 use super::source::Source;
 use super::{Collection, accept_losses, capacity, excerpt};
 use crate::commands::verbs::Call;

@@ -10,9 +10,7 @@ use super::entry::{Columns, Entry, Numbered, OPTIONS, Row, pair};
 use super::format::{Layout, Syntax, ambiguous};
 use super::source::Content;
 use super::{excerpt, foreign_exports, line_ends};
-use crate::output::{
-    Encoding, {self},
-};
+use crate::output::{self, Encoding};
 use crate::{input, progress};
 
 /// The name in `--columns` for the whole object, unless that has such a field.

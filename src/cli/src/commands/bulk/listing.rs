@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use futures::stream::{
-    BoxStream, LocalBoxStream, {self},
-};
+use futures::stream::{self, BoxStream, LocalBoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use jiff::Timestamp;
 use synod_client::Result;

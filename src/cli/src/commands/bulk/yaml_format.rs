@@ -2,9 +2,7 @@
 
 use std::fmt;
 
-use serde::de::{
-    Deserialize as _, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor, {self},
-};
+use serde::de::{self, Deserialize as _, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::json;
 use serde_yaml::Value;
 use synod_api::v1alpha1::manifest::DOCUMENT_BYTES_MAX;

@@ -20,9 +20,7 @@ use synod_types::PrimitiveKind;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
-use super::copying::{
-    Copied, Item, {self},
-};
+use super::copying::{self, Copied, Item};
 use crate::exit::{Exit, Failure};
 
 /// Copy primitives from Atomix v4, and compare them with the copies.

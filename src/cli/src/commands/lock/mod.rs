@@ -15,9 +15,7 @@ use super::command_runner::{Ended, Held, Program, Signals};
 use super::verbs::{Call, Verbs};
 use super::watching::Since;
 use crate::exit::{Exit, Failure};
-use crate::output::{
-    Encoding, Printing, Row, {self},
-};
+use crate::output::{self, Encoding, Printing, Row};
 use crate::target::process_name;
 use crate::{input, progress};
 

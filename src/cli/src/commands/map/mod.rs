@@ -9,9 +9,7 @@ use serde::Serialize;
 use synod_client::map::Entry;
 
 use super::bulk::{Collection, Export, Import};
-use super::caches::{
-    Limits, {self},
-};
+use super::caches::{self, Limits};
 use super::collections::Part;
 use super::configure::Configure;
 use super::records::{Count, Number};

@@ -4,13 +4,9 @@ use serde::Serialize;
 use synod_client::map::{Change as MapChange, Entry};
 use synod_client::{Map, Versioned};
 
-use crate::commands::watching::{
-    Report, {self},
-};
+use crate::commands::watching::{self, Report};
 use crate::exit::Failure;
-use crate::output::{
-    Encoding, Printing, quoted, {self},
-};
+use crate::output::{self, Encoding, Printing, quoted};
 
 /// Print every change until Ctrl-C.
 #[derive(clap::Args)]

@@ -7,9 +7,7 @@ use synod_client::queue::{JobInfo, JobState, Status};
 use crate::commands::message_state::{Cause, State, all_jobs, parse_state};
 use crate::commands::records;
 use crate::exit::Failure;
-use crate::output::{
-    Encoding, Printing, RecordValue, Row, {self},
-};
+use crate::output::{self, Encoding, Printing, RecordValue, Row};
 use crate::progress::notice;
 
 /// List the messages without removing them.

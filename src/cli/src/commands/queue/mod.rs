@@ -14,22 +14,14 @@ use synod_client::queue::{Change, Delivery, Options, Receive};
 
 use self::job::Job;
 use super::bulk::{Collection, Export, Import};
-use super::collections::{
-    Limits, Route, {self},
-};
+use super::collections::{self, Limits, Route};
 use super::configure::Configure;
-use super::messages::{
-    Source, Take, {self},
-};
-use super::receipts::{
-    Rejection, {self},
-};
+use super::messages::{self, Source, Take};
+use super::receipts::{self, Rejection};
 use super::removed;
 use super::show::{Show, Shown};
 use super::verbs::{Call, Verbs};
-use super::versions::{
-    Expected, {self},
-};
+use super::versions::{self, Expected};
 use super::watching::{Report, Since};
 use super::worker::Worker;
 use crate::exit::{Exit, Failure};

@@ -8,9 +8,7 @@ use synod_client::queue;
 
 use crate::commands::outcomes::Outcomes;
 use crate::exit::Failure;
-use crate::output::{
-    Printing, Row, {self},
-};
+use crate::output::{self, Printing, Row};
 use crate::progress::notice;
 
 /// The number of messages, for output.

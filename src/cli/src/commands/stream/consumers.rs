@@ -9,13 +9,9 @@ use synod_client::{ErrorCode, Stream};
 
 use super::Message;
 use super::options::{ConsumerSettings, flags_of};
-use crate::commands::configure::{
-    Configure, {self},
-};
+use crate::commands::configure::{self, Configure};
 use crate::commands::message_state::{Cause, State};
-use crate::commands::messages::{
-    Source, Take, find_consumer, {self},
-};
+use crate::commands::messages::{self, Source, Take, find_consumer};
 use crate::commands::outcomes::Outcomes;
 use crate::commands::records;
 use crate::commands::show::Show;

@@ -21,9 +21,7 @@ use super::verbs::{Call, Verbs};
 use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::ValueArgument;
-use crate::output::{
-    Encoding, RecordValue, Row, {self},
-};
+use crate::output::{self, Encoding, RecordValue, Row};
 
 /// Publish messages to streams, read them, and manage consumers.
 ///

@@ -7,9 +7,7 @@ use serde::Serialize;
 use synod_client::Stream;
 use synod_client::stream::Delivery;
 
-use crate::commands::receipts::{
-    Rejection, {self},
-};
+use crate::commands::receipts::{self, Rejection};
 use crate::exit::Failure;
 use crate::output::Printing;
 

@@ -11,9 +11,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{
-    ClientConfig, {self},
-};
+use tokio_rustls::rustls::{self, ClientConfig};
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::{ControllerCa, authority, tls_config};

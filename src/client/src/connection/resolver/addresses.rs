@@ -3,9 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::stream::{
-    BoxStream, FuturesUnordered, {self},
-};
+use futures::stream::{self, BoxStream, FuturesUnordered};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use synod_proto::group::v1::group_client::GroupClient;
 use synod_proto::group::v1::{DescribeRequest, DescribeResponse};

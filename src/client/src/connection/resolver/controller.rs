@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::BoxFuture;
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::controller::v1 as wire;
 use synod_types::{Application, ErrorCode, PartitionId, Reason, Slot, SlotTable, Term};

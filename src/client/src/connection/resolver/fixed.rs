@@ -1,9 +1,7 @@
 //! A resolver with a fixed list of addresses.
 
 use futures::StreamExt as _;
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use synod_types::{ErrorCode, SlotTable};
 
 use super::{PartitionTopology, Resolver, Topology};

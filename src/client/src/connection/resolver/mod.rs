@@ -21,9 +21,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{
-    BoxFuture, {self},
-};
+use futures::future::{self, BoxFuture};
 use futures::stream::BoxStream;
 use synod_types::{Application, PartitionId, SlotTable, Term};
 

@@ -1,9 +1,7 @@
 //! The state of an election, from now on.
 
 use futures::StreamExt as _;
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use synod_types::{ErrorCode, Index};
 
 use super::candidacy::read;

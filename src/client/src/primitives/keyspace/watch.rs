@@ -3,9 +3,7 @@
 use std::collections::VecDeque;
 
 use futures::StreamExt as _;
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use synod_proto::keyspace::v1 as wire;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::{ErrorCode, Reason};

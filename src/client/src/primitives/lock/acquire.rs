@@ -19,9 +19,7 @@ use synod_types::{ErrorCode, Fence, Monotonic, PartitionId, Position};
 use super::guard::{Grant, Guard};
 use super::withdrawal::Withdrawal;
 use super::{Event, Mode, event_from_wire, operations};
-use crate::clock::{
-    millis, {self},
-};
+use crate::clock::{self, millis};
 use crate::error::{Error, Result};
 use crate::events::{ChangeFeed, FeedItem, Filter, Start};
 use crate::handle::{Executed, Handle};

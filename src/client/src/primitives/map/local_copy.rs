@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::{
-    BoxStream, SelectAll, {self},
-};
+use futures::stream::{self, BoxStream, SelectAll};
 use futures::{FutureExt as _, StreamExt as _};
 use synod_types::ErrorCode;
 use tokio::sync::watch;

@@ -23,13 +23,9 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::scan::Operation as List;
 use synod_types::{PartitionId, Position, Version};
 
-use super::listing::{
-    Listed, {self},
-};
+use super::listing::{self, Listed};
 use super::span::{Span, wire_limit};
-use super::watch::{
-    Watched, {self},
-};
+use super::watch::{self, Watched};
 use super::{Versioned, Written, cache};
 use crate::error::Result;
 use crate::events::{Events, Filter};

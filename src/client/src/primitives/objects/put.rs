@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::{
-    Stream, {self},
-};
+use futures::stream::{self, Stream};
 use futures::{FutureExt as _, TryStreamExt as _};
 use sha2::{Digest as _, Sha256};
 use synod_proto::objects::v1 as wire;

@@ -22,9 +22,7 @@ pub use self::receive::Receive;
 pub use super::moves::End;
 use super::settlement::{Receipts, Settlement, Verdict};
 use super::versions::versioned;
-use crate::clock::{
-    millis, {self},
-};
+use crate::clock::{self, millis};
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::{Handle, handle};

@@ -14,9 +14,7 @@ use crate::clock::millis;
 use crate::error::Result;
 use crate::handle::Handle;
 use crate::primitives::settlement::Receipts;
-use crate::primitives::waiting::{
-    Answer, Outcome, Waits, {self},
-};
+use crate::primitives::waiting::{self, Answer, Outcome, Waits};
 use crate::worker::{Source, Worker};
 
 /// A pending [`Queue::receive`](super::Queue::receive). Awaiting it returns the messages.

@@ -19,9 +19,7 @@ use crate::DeliveryFailure;
 use crate::error::{Error, Result};
 use crate::handle::Handle;
 use crate::primitives::settlement::{Receipts, Settlement, Verdict};
-use crate::primitives::waiting::{
-    Answer, Outcome, Waits, {self},
-};
+use crate::primitives::waiting::{self, Answer, Outcome, Waits};
 use crate::primitives::{non_empty, pages};
 use crate::queue::JobRecord;
 use crate::worker::{Source, Worker};

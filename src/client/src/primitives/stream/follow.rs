@@ -4,9 +4,7 @@
 
 use std::time::Duration;
 
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use synod_types::ErrorCode;
 

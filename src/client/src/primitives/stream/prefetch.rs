@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use futures::stream::{
-    BoxStream, {self},
-};
+use futures::stream::{self, BoxStream};
 use synod_types::Monotonic;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;

@@ -5,9 +5,7 @@ use std::time::Duration;
 use synod_proto::atomix_v4::countermap::v1 as numbers;
 use synod_proto::atomix_v4::countermap::v1::counter_map_client::CounterMapClient;
 use synod_proto::atomix_v4::map::v1::commit_request::operation::Operation as What;
-use synod_proto::atomix_v4::map::v1::commit_request::{
-    Operation, {self},
-};
+use synod_proto::atomix_v4::map::v1::commit_request::{self, Operation};
 use synod_proto::atomix_v4::map::v1::commit_response::result::Result as Done;
 use synod_proto::atomix_v4::map::v1::event::Event as Change;
 use synod_proto::atomix_v4::map::v1::map_client::MapClient;

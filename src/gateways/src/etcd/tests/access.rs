@@ -2,20 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use axum::http::{
-    Response, {self},
-};
+use axum::http::{self, Response};
 use bytes::Bytes;
-use futures::stream::{
-    FuturesUnordered, StreamExt as _, {self},
-};
+use futures::stream::{self, FuturesUnordered, StreamExt as _};
 use http_body_util::{BodyExt as _, Full};
 use prost_reflect::DescriptorPool;
 use synod_harness::soon;
 use synod_proto::ETCD_DESCRIPTORS;
-use synod_types::AccessLevel::{
-    Administer, Read, Write, {self},
-};
+use synod_types::AccessLevel::{self, Administer, Read, Write};
 use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;

@@ -11,9 +11,7 @@ use synod_storage::disk::DiskErrorKind;
 use synod_storage::identity::{Identity, Stage};
 use synod_storage::snapshot::{SnapshotError, SnapshotId, SnapshotReader};
 use synod_storage::state::{ChunkId, Fault};
-use synod_storage::wal::{
-    LogChecker, {self},
-};
+use synod_storage::wal::{self, LogChecker};
 use synod_storage::{Piece, PieceId, newest_despite_files, verify_content};
 use synod_types::{Error, ErrorCode, LogIndex};
 

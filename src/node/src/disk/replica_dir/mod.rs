@@ -38,9 +38,7 @@ use synod_storage::snapshot::{
 use synod_storage::state::{
     ChunkDir, Fault, FileTables, FileThresholds, MemoryStore, StateSnapshot, StateStore as _,
 };
-use synod_storage::wal::{
-    Batch, SnapshotMark, Wal, WalError, WalOptions, {self},
-};
+use synod_storage::wal::{self, Batch, SnapshotMark, Wal, WalError, WalOptions};
 use synod_storage::{DamagedFiles, newest_despite_files, preload_newest};
 use synod_types::{Error, ErrorCode, LogIndex, MemberId, Random};
 

@@ -3,9 +3,7 @@
 use synod_replica::machine::{migration, stored_feature_level};
 use synod_storage::identity::Identity;
 use synod_storage::snapshot::{SECTION_FIRST, SnapshotError, SnapshotReader, SnapshotStore};
-use synod_storage::wal::{
-    EntryKind, WalError, {self},
-};
+use synod_storage::wal::{self, EntryKind, WalError};
 use synod_types::{ErrorCode, LogIndex};
 
 use super::{DROPPED_SECTION, HISTORY_SECTION, PAYLOADS_SECTION, ReplicaDir, ReplicaDirError};

@@ -12,9 +12,7 @@ mod pings;
 #[cfg(test)]
 mod tests;
 
-use std::io::{
-    IoSlice, {self},
-};
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 

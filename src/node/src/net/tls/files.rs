@@ -11,9 +11,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
-use tokio_rustls::rustls::{
-    ClientConfig, ServerConfig, version, {self},
-};
+use tokio_rustls::rustls::{self, ClientConfig, ServerConfig, version};
 
 use super::PeerCertificate;
 use super::identity::Memberships;

@@ -12,9 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
-use synod_grants::revocations::{
-    Credential, have_same_entries, not_lifted, {self},
-};
+use synod_grants::revocations::{self, Credential, have_same_entries, not_lifted};
 use synod_proto::access::v1::{CallerKind, Revocation, RevocationList};
 use synod_storage::disk::{RealDisk, replace_file};
 use synod_types::{Error, ErrorCode};

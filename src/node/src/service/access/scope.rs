@@ -15,9 +15,7 @@ use tokio::time::Instant;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::name::Name;
-use super::revocations::{
-    Revoked, {self},
-};
+use super::revocations::{self, Revoked};
 use crate::net::tls::{Credentials, Tls};
 
 /// Grants with a longer lifetime must be renewed after this time, too.

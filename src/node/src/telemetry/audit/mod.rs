@@ -10,9 +10,7 @@
 pub(crate) mod calls;
 
 use std::collections::BTreeMap;
-use std::fmt::{
-    Write as _, {self},
-};
+use std::fmt::{self, Write as _};
 use std::net::{IpAddr, SocketAddr};
 
 use synod_primitives::{key_of_query, keys_of};

@@ -3,9 +3,7 @@
 //! Without `spec.sets`, each set hosts the [partition](super::partition) with its number. With that field, a set can host any
 //! partitions, or none. So the two have different types of IDs.
 
-use std::fmt::{
-    Debug, {self},
-};
+use std::fmt::{self, Debug};
 use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::StatefulSet;

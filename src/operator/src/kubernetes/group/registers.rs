@@ -23,9 +23,7 @@ use serde_json::json;
 use synod_api::conditions::reasons;
 use synod_api::v1alpha1::{Configuration, PartitionGroup, ProtocolType};
 use synod_controller::membership::Nodes;
-use synod_controller::membership::register::{
-    Poller, Verified, {self},
-};
+use synod_controller::membership::register::{self, Poller, Verified};
 use tokio::time::{interval, sleep, timeout};
 
 use super::apply::certificates;

@@ -7,9 +7,7 @@ use synod_proto::primitive::v1::{Command, Create, DeleteResponse, FenceGuard, Mo
 use synod_storage::state::{Fault, StateStore};
 use synod_types::{Error, ErrorCode, LogTime, PastFeature, PrimitiveId, PrimitiveKind, SessionId};
 
-use crate::engine::account::{
-    Account, {self},
-};
+use crate::engine::account::{self, Account};
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::metered::Metered;
 use crate::engine::quota::Quota;
@@ -22,9 +20,7 @@ use crate::features::transfers::{TRANSFERS, Transfers};
 use crate::features::undo::{UNDOS, Undos};
 use crate::features::{cache, fences, moves, option_changes, versions};
 use crate::kinds::map;
-use crate::records::keys::{
-    Timer, {self},
-};
+use crate::records::keys::{self, Timer};
 use crate::records::{contents, purge};
 use crate::{Change, UnfinishedTransaction};
 

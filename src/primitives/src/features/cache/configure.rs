@@ -10,13 +10,9 @@ use super::Cache;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::state_machine::state_machine;
-use crate::engine::timers::{
-    StoredTimer, {self},
-};
+use crate::engine::timers::{self, StoredTimer};
 use crate::features::usage;
-use crate::records::keys::{
-    Timer, {self},
-};
+use crate::records::keys::{self, Timer};
 
 /// The subkey of the timer that continues to count. No key of an entry has this byte, because it is not valid UTF-8.
 pub(crate) const COUNT: &[u8] = b"\xff";

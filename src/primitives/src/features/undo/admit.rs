@@ -4,9 +4,7 @@ use synod_proto::primitive::v1::undo::Begin;
 use synod_proto::primitive::v1::{Create, UndoResponse};
 use synod_types::{Application, ErrorCode, Feature, PrimitiveId, PrimitiveKind, PrimitiveName, Reason};
 
-use super::layout::{
-    Way, {self},
-};
+use super::layout::{self, Way};
 use crate::engine::context::{Environment, Failure, Outcome, View};
 use crate::engine::state_machine::state_machine;
 use crate::engine::{account, quota, registry};

@@ -5,9 +5,7 @@ use synod_types::{Feature, LogTime};
 use super::merge::{Step, Taken, exceeds_cache, ttl_ms};
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::features::cache;
-use crate::records::collection::{
-    Collection, {self},
-};
+use crate::records::collection::{self, Collection};
 use crate::records::keys::Record;
 use crate::records::tree::{Element, Place, Tree};
 

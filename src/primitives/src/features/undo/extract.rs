@@ -10,9 +10,7 @@ use synod_types::{Error, ErrorCode, FeatureLevel, Index, LogTime, PrimitiveId, P
 
 use super::merge::Index as KeyIndex;
 use super::staging::TABLES;
-use super::times::{
-    Shift, {self},
-};
+use super::times::{self, Shift};
 use super::{layout, tokens};
 use crate::engine::apply::fire;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
@@ -20,9 +18,7 @@ use crate::engine::recovery::all_primitives;
 use crate::engine::split::end_transaction;
 use crate::engine::state_machine::state_machine;
 use crate::engine::timers::take_due;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// The state of a partition in a backup, without anything in progress.
 pub struct Settled<'a> {

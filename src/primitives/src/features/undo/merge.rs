@@ -10,9 +10,7 @@ use synod_proto::primitive::v1::{Create, UndoResponse};
 use synod_storage::state::Table;
 use synod_types::{ErrorCode, Feature, LogTime, Reason};
 
-use super::layout::{
-    Way, {self},
-};
+use super::layout::{self, Way};
 use super::staging::{Staged, Staging};
 use super::times::Times;
 use super::{UNDOS, Undos, admit, reject_unreadable};
@@ -20,14 +18,10 @@ use crate::engine::apply::remove_unused;
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::registry;
 use crate::engine::state_machine::state_machine;
-use crate::features::cache::{
-    Cache, {self},
-};
+use crate::features::cache::{self, Cache};
 use crate::features::options::SharedOptions;
 use crate::records::contents::PAUSE_MS_MAX;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// How many keys one timer moves at most. All replicas must use the same number.
 pub(crate) const AT_ONCE: usize = 100;

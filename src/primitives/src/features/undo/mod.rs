@@ -42,9 +42,7 @@ use crate::Change;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::recovery::epoch::epoch;
-use crate::engine::registry::{
-    Lifetime, {self},
-};
+use crate::engine::registry::{self, Lifetime};
 use crate::features::fences;
 use crate::records::deadlines;
 

@@ -3,9 +3,7 @@
 //! The copy has two numbers like those of [contents](crate::records::contents), so no request can read it. Its timers are
 //! records `Deadline` of the primitive itself, and do not fire.
 
-use synod_proto::primitive::v1::undo::{
-    Begin, {self},
-};
+use synod_proto::primitive::v1::undo::{self, Begin};
 use synod_proto::primitive::v1::{Create, UndoResponse};
 use synod_storage::state::{Fault, StateStore, Table};
 use synod_types::{ErrorCode, Limits, SessionId};

@@ -4,9 +4,7 @@ use prost::Message as _;
 use synod_proto::primitive::v1::Create;
 use synod_storage::state::{KeyRange, Table};
 
-use super::layout::{
-    Contents, {self},
-};
+use super::layout::{self, Contents};
 use super::staging::{Staged, Staging};
 use super::times::Times;
 use super::{Undos, admit};
@@ -14,9 +12,7 @@ use crate::engine::apply::remove_unused;
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::state_machine::state_machine;
 use crate::engine::{registry, timers};
-use crate::records::keys::{
-    Record, Timer, {self},
-};
+use crate::records::keys::{self, Record, Timer};
 
 /// A type that returns as a whole. It has few records outside of its contents.
 pub(crate) trait Whole: Times {

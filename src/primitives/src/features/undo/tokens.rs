@@ -14,9 +14,7 @@ use crate::engine::context::{Outcome, View};
 use crate::engine::query::Execute as _;
 use crate::engine::registry;
 use crate::features::fences;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// The types that issue tokens, in the order of their IDs.
 const ISSUERS: [PrimitiveKind; 3] = [PrimitiveKind::Lock, PrimitiveKind::Election, PrimitiveKind::Semaphore];

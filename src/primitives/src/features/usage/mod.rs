@@ -7,9 +7,7 @@ use synod_types::PrimitiveKind;
 use crate::engine::context::{Outcome, View};
 use crate::engine::state_machine::state_machine;
 use crate::features::fences;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// The usage of the primitive of a view on this partition.
 pub(crate) fn of(view: &View<'_>, kind: PrimitiveKind) -> Outcome<Usage> {

@@ -5,9 +5,7 @@ use synod_proto::bloom::v1::{AddRequest, AddResponse};
 use super::size::Filter;
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Outcome};
-use crate::features::sketch::{
-    Blocks, {self},
-};
+use crate::features::sketch::{self, Blocks};
 use crate::records::keys::Record;
 
 impl Apply for AddRequest {

@@ -5,9 +5,7 @@ use synod_proto::bloom::v1::{ContainsRequest, ContainsResponse};
 use super::size::Filter;
 use crate::engine::context::{Outcome, View};
 use crate::engine::query::Execute;
-use crate::features::sketch::{
-    Blocks, {self},
-};
+use crate::features::sketch::{self, Blocks};
 
 impl Execute for ContainsRequest {
     type Response = ContainsResponse;

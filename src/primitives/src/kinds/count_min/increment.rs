@@ -5,9 +5,7 @@ use synod_proto::count_min::v1::{IncrementRequest, IncrementResponse};
 use super::table::Table;
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Outcome};
-use crate::features::sketch::{
-    Blocks, {self},
-};
+use crate::features::sketch::{self, Blocks};
 
 impl Apply for IncrementRequest {
     type Response = IncrementResponse;

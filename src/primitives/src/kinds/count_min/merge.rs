@@ -3,9 +3,7 @@
 use synod_proto::count_min::v1::{MergeRequest, MergeResponse, Options, Sketch};
 use synod_types::ErrorCode;
 
-use super::table::{
-    CELL_BYTES, Table, {self},
-};
+use super::table::{self, CELL_BYTES, Table};
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::features::sketch::Blocks;

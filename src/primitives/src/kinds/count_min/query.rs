@@ -5,9 +5,7 @@ use synod_proto::count_min::v1::{QueryRequest, QueryResponse};
 use super::table::Table;
 use crate::engine::context::{Outcome, View};
 use crate::engine::query::Execute;
-use crate::features::sketch::{
-    Blocks, {self},
-};
+use crate::features::sketch::{self, Blocks};
 
 impl Execute for QueryRequest {
     type Response = QueryResponse;

@@ -5,14 +5,10 @@ use synod_proto::hash::v1::event::{Deleted, Event as EventKind, Updated};
 
 use super::Hash;
 use crate::engine::context::{Context, Outcome, View};
-use crate::features::undo::collections::{
-    Moved, text, {self},
-};
+use crate::features::undo::collections::{self, Moved, text};
 use crate::features::undo::merge::{Index, Keys, Step, Taken};
 use crate::features::undo::times::{Times, Translation};
-use crate::records::collection::{
-    Collection, {self},
-};
+use crate::records::collection::{self, Collection};
 use crate::records::keys::Record;
 
 impl Keys for Hash {

@@ -4,9 +4,7 @@ use synod_proto::hyperloglog::v1::{AddRequest, AddResponse};
 
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Outcome};
-use crate::features::sketch::{
-    Numbers, {self},
-};
+use crate::features::sketch::{self, Numbers};
 
 impl Apply for AddRequest {
     type Response = AddResponse;

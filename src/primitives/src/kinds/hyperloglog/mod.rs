@@ -26,9 +26,7 @@ use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Outcome, View};
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
-use crate::features::sketch::{
-    Blocks, {self},
-};
+use crate::features::sketch::{self, Blocks};
 use crate::records::keys::{Record, Timer};
 
 /// The precision without options.

@@ -5,9 +5,7 @@ use synod_proto::indexed_map::v1::{ListRequest, ListResponse};
 use super::{Header, Stored};
 use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::query::Execute;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 use crate::records::page::Page;
 
 impl Execute for ListRequest {

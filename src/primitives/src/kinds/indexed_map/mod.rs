@@ -35,9 +35,7 @@ use crate::engine::timers::StoredTimer;
 use crate::features::options::SharedOptions;
 use crate::features::usage;
 use crate::records::deadlines;
-use crate::records::keys::{
-    Record, Timer, {self},
-};
+use crate::records::keys::{self, Record, Timer};
 
 /// The tags are persisted: they and their meaning never change.
 #[derive(Clone, Copy, PartialEq, prost::Message)]

@@ -9,9 +9,7 @@ use crate::engine::recovery;
 use crate::features::undo::Staged;
 use crate::features::undo::merge::{AT_ONCE, Index, Keys, Step, Taken, ttl_ms};
 use crate::features::undo::times::{Shift, Times, Translate, Translation};
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 fn at(view: &View<'_>, index: &[u8]) -> Outcome<Option<Stored>> {
     view.within(Header::read(view)?.contents).read(Record::Item, index, "entry")

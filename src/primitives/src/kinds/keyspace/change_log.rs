@@ -10,9 +10,7 @@ use synod_types::PastFeature;
 
 use super::history::Section;
 use crate::engine::context::{Context, Failure, Outcome, View};
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// The formats of a record.
 const SINGLE: u8 = 1;

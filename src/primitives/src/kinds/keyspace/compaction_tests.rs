@@ -6,9 +6,7 @@ use synod_proto::etcd::etcdserverpb::{DeleteRangeRequest, RangeRequest as Range}
 use synod_proto::keyspace::v1::Options;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
-use synod_proto::primitive::v1::{
-    Create, Delete, {self as primitive},
-};
+use synod_proto::primitive::v1::{self as primitive, Create, Delete};
 use synod_storage::state::{KeyRange, StateRead as _, Table};
 use synod_types::{ErrorCode, FeatureLevel, PrimitiveKind};
 

@@ -3,17 +3,13 @@
 use bytes::Bytes;
 use prost::Message as _;
 use synod_proto::keyspace::v1::record::Item;
-use synod_proto::keyspace::v1::{
-    ExportRequest, ExportResponse, {self as wire},
-};
+use synod_proto::keyspace::v1::{self as wire, ExportRequest, ExportResponse};
 
 use super::import::Import;
 use super::interval::Interval;
 use super::moves::Move;
 use super::record::Header;
-use super::users::{
-    Access, {self},
-};
+use super::users::{self, Access};
 use super::{history, lease};
 use crate::engine::context::{Outcome, View};
 use crate::engine::query::Execute;

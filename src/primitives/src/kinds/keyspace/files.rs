@@ -6,12 +6,8 @@ use synod_storage::PieceId;
 use synod_storage::state::Table;
 
 use super::budget::Budget;
-use super::history::{
-    Section, {self},
-};
-use super::moves::{
-    Move, {self},
-};
+use super::history::{self, Section};
+use super::moves::{self, Move};
 use super::record::Header;
 use super::{Keyspace, compact, range, transact};
 use crate::engine::context::{Context, Failure, Outcome, View};

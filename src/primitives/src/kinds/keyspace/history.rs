@@ -10,9 +10,7 @@ use synod_types::PrimitiveId;
 use super::interval::{Interval, successor};
 use super::record::key_value;
 use crate::engine::context::{Context, Outcome, View};
-use crate::records::keys::{
-    InlineKey, Record, {self},
-};
+use crate::records::keys::{self, InlineKey, Record};
 
 /// The parts of a keyspace in `Archive`. The numbers are persisted: they never change.
 #[derive(Clone, Copy)]

@@ -6,15 +6,11 @@ use bytes::Bytes;
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1::import_request::{Add, Begin, Commit, Step};
 use synod_proto::keyspace::v1::record::Item;
-use synod_proto::keyspace::v1::{
-    ImportRequest, ImportResponse, {self as wire},
-};
+use synod_proto::keyspace::v1::{self as wire, ImportRequest, ImportResponse};
 use synod_types::ErrorCode;
 
 pub(super) use super::moves::after_gap;
-use super::moves::{
-    Move, {self},
-};
+use super::moves::{self, Move};
 use super::record::Header;
 use super::write::move_to_lease;
 use super::{age, change_log, compact, emit, history, lease, recovery, users};

@@ -16,9 +16,7 @@ use synod_types::{LogTime, PastFeature, Reason};
 use super::budget::Budget;
 use super::history;
 use super::interval::successor;
-use super::long_write::{
-    LongWrite, {self},
-};
+use super::long_write::{self, LongWrite};
 use super::record::{Header, Lease};
 use super::users::Access;
 use super::write::{Writer, of_lease};

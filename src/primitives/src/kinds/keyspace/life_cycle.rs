@@ -10,9 +10,7 @@ use synod_proto::keyspace::v1::state_response::State;
 use synod_proto::keyspace::v1::{FreezeRequest, FreezeResponse, StateRequest, StateResponse};
 use synod_types::{ErrorCode, Feature, Reason};
 
-use super::moves::{
-    Move, {self},
-};
+use super::moves::{self, Move};
 use super::record::Header;
 use super::{age, long_write};
 use crate::engine::apply::Apply;

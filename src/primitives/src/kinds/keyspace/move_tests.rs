@@ -7,9 +7,7 @@ use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1::import_request::{
     Abort, Add, Advance, Begin, BeginMove, Commit, Compact, Remove, Resume, SkipRevisions, Step,
 };
-use synod_proto::keyspace::v1::r#move::Stage::{
-    Copying, Following, Freezing, Sealed, Thawing, {self},
-};
+use synod_proto::keyspace::v1::r#move::Stage::{self, Copying, Following, Freezing, Sealed, Thawing};
 use synod_proto::keyspace::v1::record::{Item, Lease};
 use synod_proto::keyspace::v1::state_response::State;
 use synod_proto::keyspace::v1::{ImportRequest, ImportResponse, Move, Record, Source};

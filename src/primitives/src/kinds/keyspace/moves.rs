@@ -10,9 +10,7 @@ use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1::import_request::{Add, Advance, Begin, BeginMove, Commit, Remove, Step};
 use synod_proto::keyspace::v1::r#move::Stage;
 use synod_proto::keyspace::v1::record::Item;
-use synod_proto::keyspace::v1::{
-    ImportResponse, {self as wire},
-};
+use synod_proto::keyspace::v1::{self as wire, ImportResponse};
 use synod_types::{ErrorCode, PastFeature, Reason};
 
 use super::import::{Import, NUMBER_MAX, apply_records};

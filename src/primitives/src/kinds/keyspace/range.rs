@@ -16,9 +16,7 @@ use super::users::Access;
 use super::{check, history};
 use crate::engine::context::{Failure, Outcome, View};
 use crate::engine::state_machine::encode;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 use crate::records::page::BYTES_MAX;
 
 /// Maximum number of keys that a page passes.

@@ -20,9 +20,7 @@ use synod_proto::keyspace::v1::{
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Query;
-use synod_proto::primitive::v1::{
-    Create, CreateResponse, {self as primitive},
-};
+use synod_proto::primitive::v1::{self as primitive, Create, CreateResponse};
 use synod_storage::state::StateRead as _;
 use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind};
 

@@ -19,9 +19,7 @@ use synod_types::{PastFeature, Reason};
 
 use super::budget::Budget;
 use super::interval::Interval;
-use super::long_write::{
-    LongWrite, Rest, {self},
-};
+use super::long_write::{self, LongWrite, Rest};
 use super::range::whole;
 use super::record::Header;
 use super::users::Access;

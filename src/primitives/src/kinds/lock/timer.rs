@@ -6,9 +6,7 @@ use synod_types::Fence;
 use super::record::{Header, Holder, Lease, Request, State, Waiter};
 use super::transition::Transition;
 use crate::engine::context::{Context, Failure, Outcome};
-use crate::records::keys::{
-    Timer, {self},
-};
+use crate::records::keys::{self, Timer};
 
 /// The purpose of a timer. Persisted as the subkey of the timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

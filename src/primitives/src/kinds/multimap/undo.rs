@@ -4,14 +4,10 @@ use synod_proto::multimap::v1::event::{Added, Event as EventKind, Replaced};
 
 use super::MultiMap;
 use crate::engine::context::{Context, Outcome, View};
-use crate::features::undo::collections::{
-    Moved, text, {self},
-};
+use crate::features::undo::collections::{self, Moved, text};
 use crate::features::undo::merge::{Index, Keys, Step, Taken};
 use crate::features::undo::times::{Times, Translation};
-use crate::records::collection::{
-    Collection, {self},
-};
+use crate::records::collection::{self, Collection};
 use crate::records::keys::Record;
 
 impl Keys for MultiMap {

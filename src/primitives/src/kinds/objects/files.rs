@@ -6,15 +6,11 @@ use synod_proto::objects::v1::{AbortRequest, DeleteRequest};
 use synod_storage::PieceId;
 
 use super::Objects;
-use super::record::{
-    Header, Stored, Upload, {self},
-};
+use super::record::{self, Header, Stored, Upload};
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Outcome, View, decode};
 use crate::engine::files::WithFiles;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// The content that a chunk is part of, and its number.
 fn chunk(piece: &PieceId) -> (u64, u64) {

@@ -7,9 +7,7 @@ use synod_proto::objects::v1::{
 };
 use synod_types::ErrorCode;
 
-use super::record::{
-    Header, Stored, Upload, {self},
-};
+use super::record::{self, Header, Stored, Upload};
 use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::query::Execute;
 use crate::records::keys::Record;

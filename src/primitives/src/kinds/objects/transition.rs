@@ -9,9 +9,7 @@ use crate::engine::context::{Context, Failure, Outcome};
 use crate::engine::timers::StoredTimer;
 use crate::features::leases;
 use crate::records::deadlines;
-use crate::records::keys::{
-    Record, Timer, {self},
-};
+use crate::records::keys::{self, Record, Timer};
 
 /// What the subkey of a deadline starts with: the deadline of an upload, a content or an object.
 const UPLOAD: u8 = b'u';

@@ -4,9 +4,7 @@ use synod_proto::objects::v1::DeleteRequest;
 use synod_proto::objects::v1::event::{Event as EventKind, Stored as StoredEvent};
 
 use super::Objects;
-use super::record::{
-    Header, Stored, Upload, {self},
-};
+use super::record::{self, Header, Stored, Upload};
 use super::transition::Transition;
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Failure, Outcome, View};

@@ -10,9 +10,7 @@ use super::delays::Delay;
 use super::record::{Header, Stored};
 use super::transition::Transition;
 use crate::engine::context::{Context, Outcome, decode};
-use crate::features::failures::{
-    Cause, {self},
-};
+use crate::features::failures::{self, Cause};
 use crate::features::outcomes::End;
 use crate::records::keys::Record;
 

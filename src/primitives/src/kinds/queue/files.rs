@@ -15,9 +15,7 @@ use super::transition::Transition;
 use crate::engine::context::{Context, Outcome, View};
 use crate::engine::files::WithFiles;
 use crate::engine::state_machine::StateMachine as _;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 impl WithFiles for Queue {
     /// A move copies its value.

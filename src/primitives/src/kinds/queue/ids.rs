@@ -9,9 +9,7 @@
 use synod_storage::state::Blob;
 use synod_types::LogTime;
 
-use super::record::{
-    ID, MIDDLE, Stored, {self},
-};
+use super::record::{self, ID, MIDDLE, Stored};
 use super::transition::Transition;
 use crate::engine::context::{Outcome, View, decode};
 use crate::engine::timers::StoredTimer;

@@ -7,9 +7,7 @@ use super::record::{Header, MIDDLE, Stored};
 use super::suspects::FIRST_SUSPECT;
 use crate::engine::context::{Outcome, View, decode};
 use crate::engine::query::Execute;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// How many messages of each priority and end determine the age. The first ones might have just returned.
 const EXAMINED: usize = 8;

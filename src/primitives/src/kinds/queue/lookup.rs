@@ -13,9 +13,7 @@ use super::ids;
 use super::record::{LOCATOR, POSTPONED, RETRYING, Stored};
 use super::transition::Transition;
 use crate::engine::context::{Failure, Outcome, View, decode};
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// Stored data depends on this number: a lookup must never examine fewer messages.
 const UNLOCATED: usize = 256;

@@ -9,9 +9,7 @@ use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
 use crate::engine::references::Holder;
 use crate::features::failures;
-use crate::features::waiting::{
-    Waiter, {self},
-};
+use crate::features::waiting::{self, Waiter};
 
 /// How long a request that does not want to wait can wait for a message behind dead letters.
 const REACH_MS: u64 = 1_000;

@@ -13,9 +13,7 @@ use crate::engine::context::{Context, Environment, Failure, Outcome, View, decod
 use crate::engine::references::Payloads;
 use crate::engine::timers::StoredTimer;
 use crate::features::blame::Blame;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// The order of the first message. Later messages have greater numbers, and messages at the front have smaller ones.
 pub(super) const MIDDLE: u64 = 1 << 63;

@@ -10,9 +10,7 @@ use super::transition::Transition;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
-use crate::features::failures::{
-    Cause, {self},
-};
+use crate::features::failures::{self, Cause};
 use crate::features::outcomes::End;
 
 impl Apply for RejectRequest {

@@ -10,15 +10,11 @@ use bytes::Bytes;
 use synod_types::PastFeature;
 
 use super::ids;
-use super::record::{
-    Header, MIDDLE, Stored, TRIALS, {self},
-};
+use super::record::{self, Header, MIDDLE, Stored, TRIALS};
 use super::transition::{RECEIPTS_MAX, Transition};
 use crate::engine::context::{Context, Outcome, decode};
 use crate::engine::quota;
-use crate::features::blame::{
-    Admission, Blame, COMPANIONS_MAX, TURN_MAX, Trials, {self},
-};
+use crate::features::blame::{self, Admission, Blame, COMPANIONS_MAX, TURN_MAX, Trials};
 use crate::features::waiting::Waiter;
 use crate::records::keys::Record;
 

@@ -3,9 +3,7 @@
 use synod_proto::queue::v1::event::{Event as EventKind, Returned};
 
 use super::controls::WAKE;
-use super::delays::{
-    Delay, {self},
-};
+use super::delays::{self, Delay};
 use super::lookup::Found;
 use super::record::Stored;
 use super::transition::{CONTINUE, Transition};
@@ -15,9 +13,7 @@ use crate::features::failures::{Cause, TIMED_OUT};
 use crate::features::leases;
 use crate::features::outcomes::End;
 use crate::records::deadlines;
-use crate::records::keys::{
-    Record, Timer, {self},
-};
+use crate::records::keys::{self, Record, Timer};
 
 /// Runs the action of a timer: `subkey` is the place of a waiting request, or empty for messages, or [`CONTINUE`], or
 /// names [unchecked](dead_letters::unchecked) messages.

@@ -15,12 +15,8 @@ use crate::engine::quota;
 use crate::engine::references::{Holder, Payloads};
 use crate::engine::timers::StoredTimer;
 use crate::features::blame::PASSED_MAX;
-use crate::features::failures::{
-    Cause, {self},
-};
-use crate::features::outcomes::{
-    End, {self},
-};
+use crate::features::failures::{self, Cause};
+use crate::features::outcomes::{self, End};
 use crate::features::waiting::Waiter;
 use crate::features::{fences, waiting};
 use crate::records::deadlines;

@@ -7,9 +7,7 @@ use super::transition::Transition;
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Outcome, View, decode};
 use crate::features::{failures, waiting};
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// How many hidden messages one command examines, and how many it returns. All replicas must use the same numbers.
 const EXAMINED_MAX: usize = 10_000;

@@ -3,12 +3,8 @@
 use synod_proto::primitive::v1::Usage;
 use synod_proto::stream::v1::{BacklogRequest, BacklogResponse};
 
-use super::envelope::{
-    Envelope, {self},
-};
-use super::record::{
-    Consumer, Header, {self},
-};
+use super::envelope::{self, Envelope};
+use super::record::{self, Consumer, Header};
 use super::{consumers, redrive, subject};
 use crate::engine::context::{Outcome, View, decode};
 use crate::engine::query::Execute;

@@ -8,16 +8,12 @@
 use synod_proto::stream::v1::Acknowledgment;
 use synod_types::{LogTime, PastFeature};
 
-use super::record::{
-    Consumer, Receipt, {self},
-};
+use super::record::{self, Consumer, Receipt};
 use super::transition::Transition;
 use crate::engine::context::{Failure, Outcome, decode};
 use crate::engine::timers::StoredTimer;
 use crate::features::outcomes::End;
-use crate::records::keys::{
-    Record, Timer, {self},
-};
+use crate::records::keys::{self, Record, Timer};
 
 /// The subkey of the timer that continues.
 pub(super) const CLEANUP: &[u8] = b"c";

@@ -7,12 +7,8 @@ use synod_proto::stream::v1::{
 };
 use synod_types::{ErrorCode, LogTime, PastFeature};
 
-use super::limits::{
-    LONGEST_MS, or, {self},
-};
-use super::record::{
-    Consumer, Header, {self},
-};
+use super::limits::{self, LONGEST_MS, or};
+use super::record::{self, Consumer, Header};
 use super::transition::Transition;
 use super::{EXPIRY, delivery, envelope, subject, timer_of};
 use crate::engine::apply::Apply;

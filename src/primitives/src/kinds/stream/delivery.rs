@@ -10,13 +10,9 @@ use synod_proto::stream::v1::event::{Delivered, Event as EventKind, Failed, Gave
 use synod_proto::stream::v1::{Acknowledgment, Delivery};
 use synod_types::{LogTime, PastFeature};
 
-use super::envelope::{
-    Envelope, {self},
-};
+use super::envelope::{self, Envelope};
 use super::limits::or;
-use super::record::{
-    Consumer, Details, Pending, Receipt, {self},
-};
+use super::record::{self, Consumer, Details, Pending, Receipt};
 use super::transition::{REQUEST_COST, Transition};
 use super::{CHANGES, DELIVERY, FAILURE, SERVICE, subject, timer_of};
 use crate::engine::context::Outcome;
@@ -24,13 +20,9 @@ use crate::engine::quota;
 use crate::engine::references::{Holder, Payloads};
 use crate::features::blame::PASSED_MAX;
 use crate::features::outcomes::End;
-use crate::features::waiting::{
-    Waiter, {self},
-};
+use crate::features::waiting::{self, Waiter};
 use crate::features::{failures, fences};
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 use crate::records::page::Page;
 
 /// Upper bound and default of the number of messages that are not acknowledged.

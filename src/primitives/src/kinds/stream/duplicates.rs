@@ -9,9 +9,7 @@ use super::record::Known;
 use super::transition::Transition;
 use crate::engine::context::{Failure, Outcome};
 use crate::engine::timers::StoredTimer;
-use crate::records::keys::{
-    Record, Timer, {self},
-};
+use crate::records::keys::{self, Record, Timer};
 
 /// Default duplicate window.
 const WINDOW_MS: u64 = 120_000;

@@ -8,16 +8,12 @@ use synod_proto::stream::v1::Message;
 use synod_storage::state::{Blob, KeyRange, Table};
 use synod_types::{LogTime, PastFeature};
 
-use super::record::{
-    Stored, {self},
-};
+use super::record::{self, Stored};
 use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::metered;
 use crate::engine::references::Payloads;
 use crate::features::undo::times::Shift;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// The store does not [count](synod_storage::state::pair_bytes) a suffix after this byte. No protobuf message starts with it.
 const UNCOUNTED: u8 = 0;

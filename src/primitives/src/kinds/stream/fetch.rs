@@ -12,12 +12,8 @@ use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
 use crate::engine::references::Holder;
 use crate::features::failures;
-use crate::features::waiting::{
-    Waiter, {self},
-};
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::features::waiting::{self, Waiter};
+use crate::records::keys::{self, Record};
 use crate::records::page::Page;
 
 /// How long a request that does not want to wait can wait for a message that this command did not reach.

@@ -12,9 +12,7 @@ use super::transition::Transition;
 use super::{Stream, envelope};
 use crate::engine::context::{Context, Outcome, View};
 use crate::engine::files::WithFiles;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// The size of a stored message without its subject and payload, approximately.
 const FRAMING_BYTES: usize = 14;

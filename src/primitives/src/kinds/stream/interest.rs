@@ -11,9 +11,7 @@ use super::record::Consumer;
 use super::transition::Transition;
 use super::{envelope, subject};
 use crate::engine::context::{Outcome, decode};
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// The position and the filters of each consumer, by number.
 pub(super) type Interests = BTreeMap<u64, (u64, Vec<String>)>;

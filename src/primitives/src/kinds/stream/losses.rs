@@ -4,12 +4,8 @@
 
 use synod_types::Feature;
 
-use super::envelope::{
-    Envelope, {self},
-};
-use super::record::{
-    Consumer, {self},
-};
+use super::envelope::{self, Envelope};
+use super::record::{self, Consumer};
 use super::subject;
 use super::transition::Transition;
 use crate::engine::context::{Outcome, decode};

@@ -65,9 +65,7 @@ use crate::engine::files::WithFiles;
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
 use crate::features::waiting;
-use crate::records::keys::{
-    Record, Timer, {self},
-};
+use crate::records::keys::{self, Record, Timer};
 
 /// The key of events about messages, by which no request can be watched.
 const CHANGES: &str = "\0";

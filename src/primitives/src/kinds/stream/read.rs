@@ -3,17 +3,13 @@
 use std::ops::Range;
 
 use synod_proto::stream::v1::{
-    GetRequest, GetResponse, InfoRequest, InfoResponse, ListConsumersRequest, ListConsumersResponse,
-    ListRequest, ListResponse, {self as wire},
+    self as wire, GetRequest, GetResponse, InfoRequest, InfoResponse, ListConsumersRequest,
+    ListConsumersResponse, ListRequest, ListResponse,
 };
 use synod_types::ErrorCode;
 
-use super::envelope::{
-    Envelope, {self},
-};
-use super::record::{
-    Consumer, Header, {self},
-};
+use super::envelope::{self, Envelope};
+use super::record::{self, Consumer, Header};
 use super::subject;
 use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::query::Execute;

@@ -4,9 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use synod_proto::primitive::v1::DeliveryCounts;
-use synod_proto::stream::v1::{
-    ConsumerOptions, Message, {self as wire},
-};
+use synod_proto::stream::v1::{self as wire, ConsumerOptions, Message};
 use synod_storage::state::{KeyRange, Table};
 use synod_types::{LogTime, PastFeature};
 
@@ -15,9 +13,7 @@ use crate::engine::context::{Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
 use crate::features::blame::{Blame, Trials};
 use crate::features::undo::times::{Shift, Translate};
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// What a message adds to the size of the stream, in addition to its subject, headers and payload.
 const OVERHEAD_BYTES: usize = 64;

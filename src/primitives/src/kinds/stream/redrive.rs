@@ -15,13 +15,9 @@ use super::{consumers, envelope};
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::query::Execute;
-use crate::features::failures::{
-    Cause, {self},
-};
+use crate::features::failures::{self, Cause};
 use crate::features::outcomes::End;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 use crate::records::page::Page;
 
 /// How many failures a consumer remembers. All replicas must use the same number.

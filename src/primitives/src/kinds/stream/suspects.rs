@@ -13,9 +13,7 @@ use super::delivery::Deliveries;
 use super::record::{Consumer, Details, Header, Pending, Receipt};
 use super::transition::Transition;
 use crate::engine::context::{Context, Outcome};
-use crate::features::blame::{
-    Admission, Blame, COMPANIONS_MAX, TURN_MAX, {self},
-};
+use crate::features::blame::{self, Admission, Blame, COMPANIONS_MAX, TURN_MAX};
 use crate::features::failures::{Cause, TIMED_OUT};
 use crate::features::outcomes::End;
 use crate::features::waiting::Waiter;

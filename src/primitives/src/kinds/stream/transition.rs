@@ -2,19 +2,13 @@
 
 use synod_proto::stream::v1::{Message, Options, Retention};
 
-use super::envelope::{
-    Envelope, {self},
-};
+use super::envelope::{self, Envelope};
 use super::interest::Interests;
 use super::losses::Reader;
-use super::record::{
-    Consumer, Header, OfSubject, Stored, of_subject, {self},
-};
+use super::record::{self, Consumer, Header, OfSubject, Stored, of_subject};
 use crate::engine::context::{Context, Outcome, View};
 use crate::engine::meter::Meter;
-use crate::features::outcomes::{
-    End, {self},
-};
+use crate::features::outcomes::{self, End};
 use crate::records::keys::Record;
 
 /// How much one command delivers to waiting requests: the size of the messages, and [`REQUEST_COST`] for each request. Timers

@@ -3,9 +3,7 @@
 use synod_proto::t_digest::v1::{InfoRequest, InfoResponse};
 
 use super::estimate;
-use super::record::{
-    Header, {self},
-};
+use super::record::{self, Header};
 use crate::engine::context::{Outcome, View};
 use crate::engine::query::Execute;
 

@@ -2,9 +2,7 @@
 
 use synod_proto::t_digest::v1::{Digest, Options};
 
-use super::centroids::{
-    COUNT_MAX, Centroid, {self},
-};
+use super::centroids::{self, COUNT_MAX, Centroid};
 use crate::engine::context::{Context, Outcome, View};
 use crate::features::sketch::option;
 use crate::records::keys::Record;

@@ -10,9 +10,7 @@ use super::ranking;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
-use crate::features::sketch::{
-    Blocks, Numbers, {self},
-};
+use crate::features::sketch::{self, Blocks, Numbers};
 use crate::records::keys::Record;
 
 /// Maximum size of an item, so that the whole list fits into a response.

@@ -7,9 +7,7 @@ use std::ops::Range;
 
 use super::{Child, Node, Tree};
 use crate::engine::context::{Context, Outcome};
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// How many nodes one step removes or marks, without the children of the last one. All replicas must use the same number.
 const AT_ONCE: usize = 100;

@@ -1,9 +1,7 @@
 //! The parts of the simulated group that are specific to [`Raft`].
 
 use super::*;
-use crate::tests::lockstep::{
-    Member, Simulated, {self},
-};
+use crate::tests::lockstep::{self, Member, Simulated};
 
 pub(super) type Group = lockstep::Group<Raft>;
 

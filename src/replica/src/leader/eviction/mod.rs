@@ -20,9 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use synod_primitives::{
-    CacheExcess, {self as primitives},
-};
+use synod_primitives::{self as primitives, CacheExcess};
 use synod_proto::log::v1::Proposal;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::command::Operation;

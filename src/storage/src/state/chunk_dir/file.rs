@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use super::{ChunkDir, ChunkId};
-use crate::disk::{
-    DiskFile, {self},
-};
+use crate::disk::{self, DiskFile};
 use crate::state::{Blob, Fault, PieceId, piece};
 
 /// The bytes of a record before its key.

@@ -23,9 +23,7 @@ pub(crate) use self::file::ChunkFile;
 pub(super) use self::file::{OpenFile, RECORD_HEADER_BYTES};
 pub use self::id::ChunkId;
 use super::{Fault, Piece, PieceId};
-use crate::disk::{
-    Disk, DiskError, DiskErrorKind, DiskFile, remove_if_exists, {self},
-};
+use crate::disk::{self, Disk, DiskError, DiskErrorKind, DiskFile, remove_if_exists};
 
 /// The sizes from which parts of a state are in files. They affect neither its hash nor its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,9 +3,7 @@
 //! Neighbors share a [page]. Messages, and the versions of a key, differ only in their last bytes, so most entries have about 20
 //! bytes, regardless of the length of the key.
 
-use super::page::{
-    Cursor, Page, {self},
-};
+use super::page::{self, Cursor, Page};
 use super::place::Encoded;
 use crate::state::pair::Pair;
 use crate::state::tree::{Position, Tree};

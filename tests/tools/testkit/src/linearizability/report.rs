@@ -1,8 +1,6 @@
 //! The result of a check.
 
-use std::fmt::{
-    Debug, Write as _, {self},
-};
+use std::fmt::{self, Debug, Write as _};
 
 use super::operation::Operation;
 

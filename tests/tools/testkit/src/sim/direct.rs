@@ -8,9 +8,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Command, Create, Delete, Options, Query};
-use synod_proto::session::v1::{
-    Consistency, Request, reply, request, {self as session},
-};
+use synod_proto::session::v1::{self as session, Consistency, Request, reply, request};
 use synod_replica::{ClientId, Input, Tag};
 use synod_types::{Error, PrimitiveId, PrimitiveKind};
 

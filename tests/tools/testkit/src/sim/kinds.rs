@@ -7,9 +7,7 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::{bloom, count_min, map, set, t_digest};
 use synod_types::PrimitiveKind;
 
-use super::invariants::contents::{
-    NewModel, {self},
-};
+use super::invariants::contents::{self, NewModel};
 use super::operations::KEYS;
 
 /// The profile of a primitive type. A new type needs a file in `invariants/contents`, and a line here.

@@ -11,9 +11,7 @@ use synod_proto::map::v1::PutRequest;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::session::v1::{Request, reply};
 use synod_proto::types::v1::Member;
-use synod_protocol::raft::{
-    Raft, {self},
-};
+use synod_protocol::raft::{self, Raft};
 use synod_protocol::{Role, Start, Token};
 use synod_replica::machine::Machine;
 use synod_replica::{
@@ -25,9 +23,7 @@ use synod_types::{
     Error, FeatureLevel, Limits, LogTime, MemberId, Monotonic, PartitionId, PrimitiveKind, SlotTable,
 };
 
-use super::direct::{
-    Purpose, Target, {self},
-};
+use super::direct::{self, Purpose, Target};
 use super::random::SeededRandom;
 use super::schedule::Schedule;
 

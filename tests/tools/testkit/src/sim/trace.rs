@@ -1,8 +1,6 @@
 //! The event log of a run, used to replay a seed and to verify that runs are deterministic.
 
-use std::fmt::{
-    Write as _, {self},
-};
+use std::fmt::{self, Write as _};
 
 use synod_types::Monotonic;
 

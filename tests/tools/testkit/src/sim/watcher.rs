@@ -3,9 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use synod_proto::primitive::v1::Event as WireEvent;
-use synod_proto::session::v1::{
-    Request, reply, request, watch, {self as session},
-};
+use synod_proto::session::v1::{self as session, Request, reply, request, watch};
 use synod_replica::{ClientId, Tag};
 use synod_types::{ErrorCode, Index, Monotonic, Position};
 

@@ -1,9 +1,7 @@
 //! The page of the commands, from the definitions of the command line.
 
 use std::collections::BTreeMap;
-use std::fmt::{
-    Write as _, {self},
-};
+use std::fmt::{self, Write as _};
 
 use clap::{Arg, ArgAction, Command};
 

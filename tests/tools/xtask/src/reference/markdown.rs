@@ -1,8 +1,6 @@
 //! Writes lists, paragraphs and cells of tables.
 
-use std::fmt::{
-    Write as _, {self},
-};
+use std::fmt::{self, Write as _};
 
 use synod_types::ErrorCode;
 

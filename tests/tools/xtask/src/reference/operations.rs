@@ -1,8 +1,6 @@
 //! The page of the operations, from the `.proto` files with their comments, and from the error codes in `src/types`.
 
-use std::fmt::{
-    Write as _, {self},
-};
+use std::fmt::{self, Write as _};
 
 use anyhow::Context as _;
 use synod_proto::types::v1 as wire;

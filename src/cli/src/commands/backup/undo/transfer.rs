@@ -16,9 +16,7 @@ use synod_proto::primitive::v1::{Create, FenceGuard, Undo, UndoResponse};
 use synod_types::{ErrorCode, PartitionId};
 
 use super::report::{Action, Primitive};
-use super::tokens::{
-    Ceilings, {self},
-};
+use super::tokens::{self, Ceilings};
 use crate::exit::Failure;
 use crate::progress;
 

@@ -10,9 +10,7 @@ use x509_parser::prelude::{FromDer as _, X509Name};
 use super::difference::{Class, Difference};
 use super::flags::Flags;
 use super::protection::Protection;
-use super::tls::{
-    Subject, {self},
-};
+use super::tls::{self, Subject};
 use crate::output::quoted;
 
 /// The flags that admit only some certificates of a CA. A configuration file has the last two names.

@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 
 use synod_etcd_file::Snapshot;
-use synod_proto::etcd::etcdserverpb::{
-    AlarmType, StatusResponse, {self as pb},
-};
+use synod_proto::etcd::etcdserverpb::{self as pb, AlarmType, StatusResponse};
 use synod_proto::keyspace::v1::r#move::Stage;
 use synod_proto::keyspace::v1::state_response::State;
 use synod_proto::keyspace::v1::{Move, StateResponse};

@@ -13,9 +13,7 @@ use super::destination::Inventory;
 use super::dialog::Phase;
 use super::feed::Feed;
 use super::link::Link;
-use super::snapshot::{
-    unreadable, {self},
-};
+use super::snapshot::{self, unreadable};
 use super::verify::differs;
 use super::{Halt, Mover};
 use crate::commands::import::steps::Steps;

@@ -1,9 +1,7 @@
 //! The lines of a move on standard error, and the answers on standard input.
 
 use std::cell::Cell;
-use std::io::{
-    BufRead as _, IsTerminal as _, Read as _, {self},
-};
+use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 use std::time::Duration;
 
 use tokio::task::{JoinHandle, spawn_blocking};

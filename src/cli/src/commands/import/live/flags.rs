@@ -16,9 +16,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::options::Options;
-use super::tls::{
-    CertificateRequest, Subject, {self},
-};
+use super::tls::{self, CertificateRequest, Subject};
 
 const PAGE_BYTES_MAX: usize = 1 << 20;
 

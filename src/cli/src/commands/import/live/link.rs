@@ -11,9 +11,7 @@ use synod_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use synod_proto::etcd::etcdserverpb::request_op::Request as Operation;
 use synod_proto::etcd::etcdserverpb::watch_client::WatchClient;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use synod_proto::etcd::etcdserverpb::{
-    AlarmType, RangeRequest, RangeResponse, {self as pb},
-};
+use synod_proto::etcd::etcdserverpb::{self as pb, AlarmType, RangeRequest, RangeResponse};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};

@@ -11,9 +11,7 @@ use tokio_rustls::rustls::ClientConfig;
 use super::difference::{Class, Difference};
 use super::options::Options;
 use super::protection::Protection;
-use super::tls::{
-    Refusal, {self},
-};
+use super::tls::{self, Refusal};
 use super::{Mover, admission};
 use crate::input;
 use crate::output::quoted;

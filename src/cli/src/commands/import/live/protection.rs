@@ -9,14 +9,10 @@ use synod_grants::RevokedCertificates;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::difference::{Class, Difference};
-use super::flags::{
-    Flags, Published, {self},
-};
+use super::flags::{self, Flags, Published};
 use super::link::Link;
 use super::source::{ATTEMPT, Member};
-use super::tls::{
-    Subject, {self},
-};
+use super::tls::{self, Subject};
 use super::{Mover, RETRY_PAUSE};
 
 const SETTINGS: &str = "name the file with its configuration or its variables in --from-settings, or /dev/null if it has only its command line";

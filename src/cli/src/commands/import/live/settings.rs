@@ -10,9 +10,7 @@ use tokio::time::timeout;
 use super::Mover;
 use super::difference::{Class, Difference, Moment};
 use super::findings::{Findings, note};
-use super::flags::{
-    Flags, {self},
-};
+use super::flags::{self, Flags};
 use super::link::Link;
 use super::source::ATTEMPT;
 use crate::output::{duration, quoted};

@@ -15,14 +15,10 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create};
 use synod_proto::types::v1::Member;
 use synod_replica::{BootstrapConfiguration, Configuration, Effect, Features, Input, Options, Replica};
-use synod_storage::disk::{
-    DiskErrorKind, SimDisk, {self},
-};
+use synod_storage::disk::{self, DiskErrorKind, SimDisk};
 use synod_storage::snapshot::SnapshotId;
 use synod_storage::state::{StateHash, StateStore as _, Table};
-use synod_storage::wal::{
-    Batch, HardState, Wal, {self},
-};
+use synod_storage::wal::{self, Batch, HardState, Wal};
 use synod_types::{
     FeatureLevel, Limits, LogTime, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, Random, SlotTable,
     Term,

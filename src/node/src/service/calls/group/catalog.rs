@@ -10,8 +10,8 @@ use synod_proto::group::v1::{
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{
-    Create, CreateResponse, Delete, Describe, DescribeResponse, Query, StatsResponse, TtlResponse,
-    {self as primitive},
+    self as primitive, Create, CreateResponse, Delete, Describe, DescribeResponse, Query, StatsResponse,
+    TtlResponse,
 };
 use synod_proto::session::v1::{Consistency, Query as SessionQuery, request};
 use synod_proto::types::v1::Error as WireError;

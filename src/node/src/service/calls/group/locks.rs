@@ -9,9 +9,7 @@ use synod_proto::group::v1::{AcquireAllRequest, AcquireAllResponse};
 use synod_proto::lock::v1::{AcquireRequest, Mode};
 use synod_proto::primitive::v1::PrimitiveReference;
 use synod_proto::primitive::v1::command::Operation;
-use synod_transactions::lock_order::{
-    LOCKS_MAX, {self},
-};
+use synod_transactions::lock_order::{self, LOCKS_MAX};
 use synod_types::PrimitiveKind;
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Status};

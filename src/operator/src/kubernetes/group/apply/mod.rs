@@ -23,9 +23,7 @@ use self::destroy::Destroyer;
 use self::objects::Writes;
 use super::observe::pod_state;
 use super::obstacle::ObstacleKind;
-use super::plan::from_backup::{
-    FromBackup, {self},
-};
+use super::plan::from_backup::{self, FromBackup};
 use super::plan::limits;
 use super::state::GroupState;
 use super::status::generation;

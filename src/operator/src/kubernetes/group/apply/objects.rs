@@ -9,9 +9,7 @@ use kube::runtime::reflector::ObjectRef;
 use serde_json::json;
 use synod_api::labels;
 
-use super::build::{
-    DesiredObjects, SetSize, Shared, {self},
-};
+use super::build::{self, DesiredObjects, SetSize, Shared};
 use super::destroy::Destroyer;
 use super::{metadata, retention, volumes};
 use crate::kubernetes::apply::{ApplyError, Writer};
@@ -21,9 +19,7 @@ use crate::kubernetes::group::node_set::{
 };
 use crate::kubernetes::group::observe::kept_volumes;
 use crate::kubernetes::group::obstacle::ObstacleKind;
-use crate::kubernetes::group::plan::hibernation::{
-    Scaling, {self},
-};
+use crate::kubernetes::group::plan::hibernation::{self, Scaling};
 use crate::kubernetes::group::plan::{drains, retries, separation};
 use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::group::{Context, GroupError};

@@ -12,9 +12,7 @@ use synod_api::names;
 use synod_api::v1alpha1::{AccessType, GroupClient, TlsType};
 use synod_controller::membership::AdminChannel;
 use synod_controller::message::join_names;
-use synod_controller::revocations::{
-    Credential, Wanted, {self},
-};
+use synod_controller::revocations::{self, Credential, Wanted};
 use synod_proto::access::v1::{CallerKind, Revocation, RevocationList};
 
 use crate::kubernetes::apply::ApplyError;

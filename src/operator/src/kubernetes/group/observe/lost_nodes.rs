@@ -3,9 +3,7 @@
 //! Only the API server can confirm that: the operator might have no access to nodes, and then its cache has none. A volume that
 //! belongs to a zone is never lost, because a new node can attach it.
 
-use std::fmt::{
-    Debug, {self},
-};
+use std::fmt::{self, Debug};
 use std::ops::RangeInclusive;
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};

@@ -21,9 +21,7 @@ use synod_controller::membership::register;
 
 use self::lookup::{find_partitions, find_sets};
 use self::upgrade::UpgradeCheck;
-use super::apply::certificates::{
-    Certificates, {self},
-};
+use super::apply::certificates::{self, Certificates};
 use super::node_set::NodeSet;
 use super::obstacle::ObstacleKind;
 use super::partition::Partition;

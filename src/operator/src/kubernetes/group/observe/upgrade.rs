@@ -9,9 +9,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, ResourceExt as _};
 use semver::Version;
-use synod_api::conditions::{
-    reasons, {self},
-};
+use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::{AccessType, GroupClient, NetworkPolicyMode, PartitionGroupSpec, TlsType};
 use synod_api::{labels, names};
 use synod_controller::service::is_etcd_auth_enabled;

@@ -5,9 +5,7 @@
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
-use synod_api::conditions::{
-    reasons, {self},
-};
+use synod_api::conditions::{self, reasons};
 use synod_api::labels;
 use synod_api::v1alpha1::{
     DeletionPolicy, PartitionGroup, PartitionGroupSpec, PartitionPhase, Primitive, VolumePolicy,

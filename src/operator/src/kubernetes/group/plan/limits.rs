@@ -6,9 +6,7 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 use synod_api::Quantity;
 use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec};
 use synod_controller::backup::{Refusal, Restore};
-use synod_controller::decide::limits::{
-    Resources, volume, {self},
-};
+use synod_controller::decide::limits::{self, Resources, volume};
 use synod_controller::membership::Observation;
 use synod_controller::sets::Sets;
 use synod_proto::types::v1::Limits as WireLimits;

@@ -1,8 +1,6 @@
 //! A group hibernates and resumes at any moment of other changes and faults, and its spec changes while it is stopped.
 
-use synod_api::conditions::{
-    reasons, {self},
-};
+use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::PartitionGroupStatus;
 
 use super::maintenance::if_true;

@@ -16,9 +16,7 @@ mod world;
 
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
-use synod_api::conditions::{
-    reasons, {self},
-};
+use synod_api::conditions::{self, reasons};
 use synod_api::labels;
 use synod_api::v1alpha1::{PartitionGroupStatus, VolumePolicy};
 use synod_effort::{by_effort, variable_or};
@@ -39,9 +37,7 @@ use super::partition::Partition;
 use super::plan::guard::{Destruction, loses_data, permit};
 use super::plan::hibernation::{Scaling, holds, scaling};
 use super::plan::rollout::Rollout;
-use super::plan::{
-    canary, drains, retries, {self},
-};
+use super::plan::{self, canary, drains, retries};
 use super::state::GroupState;
 use super::status::{Report, Surroundings, generation, verdict};
 

@@ -1,8 +1,6 @@
 //! The conditions that tell who can access the data of a group and administer it. Pure.
 
-use synod_api::conditions::{
-    reasons, {self},
-};
+use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::{AccessType, EtcdAccess, EtcdSpec, NetworkPolicyMode, SecuritySpec, TlsType};
 
 use crate::kubernetes::condition::NewCondition;

@@ -2,13 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use synod_api::conditions::{
-    reasons, {self},
-};
+use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::{PartitionPhase, PartitionStatus, TlsType};
-use synod_controller::decide::status::{
-    lost_data, state_pressure, storage_pressure, {self},
-};
+use synod_controller::decide::status::{self, lost_data, state_pressure, storage_pressure};
 use synod_controller::membership::{Action, Step, snapshot_problems, state_difference};
 use synod_controller::message::{Problem, join_names, summarize};
 use synod_controller::sets::Resource;

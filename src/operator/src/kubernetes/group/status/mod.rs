@@ -26,9 +26,7 @@ use synod_controller::decide;
 use synod_controller::membership::{
     Action, CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
-use synod_controller::message::{
-    Problem, {self},
-};
+use synod_controller::message::{self, Problem};
 use synod_controller::service::{GroupView, PartitionView};
 use synod_controller::sets::Obstacle;
 use synod_proto::controller::v1 as wire;

@@ -8,9 +8,7 @@ use kube::api::{Patch, PatchParams};
 use kube::runtime::events::{Event, EventType};
 use kube::{Api, Resource as _, ResourceExt as _};
 use serde_json::json;
-use synod_api::conditions::{
-    reasons, {self},
-};
+use synod_api::conditions::{self, reasons};
 use synod_api::names;
 use synod_api::v1alpha1::{PartitionGroup, PartitionGroupStatus};
 use synod_controller::membership::Step;

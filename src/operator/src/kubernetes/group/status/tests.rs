@@ -3,9 +3,7 @@
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStateWaiting, ContainerStatus, PodStatus};
 use kube::api::ObjectMeta;
 use synod_api::v1alpha1::PartitionGroup;
-use synod_api::v1alpha1::manifest::{
-    Object, {self},
-};
+use synod_api::v1alpha1::manifest::{self, Object};
 use synod_controller::membership::{
     BootstrapConfiguration, Member, Node, Observation, Replica, Role, Running, Stall,
 };

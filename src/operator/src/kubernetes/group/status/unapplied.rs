@@ -6,9 +6,7 @@ use synod_controller::sets::Obstacle;
 use super::{Report, generation, truncated};
 use crate::kubernetes::condition::PROGRESS_DEADLINE;
 use crate::kubernetes::group::obstacle::ObstacleKind;
-use crate::kubernetes::group::plan::spares::{
-    RESCHEDULE, {self},
-};
+use crate::kubernetes::group::plan::spares::{self, RESCHEDULE};
 use crate::kubernetes::group::plan::storage_class;
 
 impl Report<'_> {

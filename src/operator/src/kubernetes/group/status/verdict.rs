@@ -6,9 +6,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt as _;
-use synod_api::conditions::{
-    reasons, {self},
-};
+use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::{
     MemberRole, PartitionGroupStatus, PartitionPhase, PartitionStatus, ProgressStatus,
 };

@@ -5,9 +5,7 @@ use proptest::prelude::*;
 use synod_proto::etcd::etcdserverpb::compare::TargetUnion;
 use synod_proto::etcd::etcdserverpb::request_op::Request;
 use synod_proto::etcd::etcdserverpb::response_op::Response;
-use synod_proto::etcd::etcdserverpb::{
-    Compare, RequestOp, TxnRequest, TxnResponse, {self as etcd},
-};
+use synod_proto::etcd::etcdserverpb::{self as etcd, Compare, RequestOp, TxnRequest, TxnResponse};
 use synod_proto::primitive::v1::Scan;
 use synod_storage::state::StateStore as _;
 

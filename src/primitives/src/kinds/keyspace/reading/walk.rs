@@ -5,14 +5,10 @@ use synod_proto::etcd::mvccpb::KeyValue;
 use synod_storage::state::{Blob, Table};
 
 use crate::engine::context::{Outcome, View};
-use crate::kinds::keyspace::history::{
-    Found, {self},
-};
+use crate::kinds::keyspace::history::{self, Found};
 use crate::kinds::keyspace::interval::Interval;
 use crate::kinds::keyspace::record::key_value;
-use crate::records::keys::{
-    Record, {self},
-};
+use crate::records::keys::{self, Record};
 
 /// The work of a step. A unit is about that of comparing or copying one byte.
 #[derive(Default)]

@@ -12,9 +12,7 @@ use synod_effort::by_effort;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Query;
-use synod_proto::primitive::v1::{
-    Create, CreateResponse, Delete, {self as primitive},
-};
+use synod_proto::primitive::v1::{self as primitive, Create, CreateResponse, Delete};
 use synod_proto::stream::v1::*;
 use synod_storage::state::StateRead as _;
 use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind};

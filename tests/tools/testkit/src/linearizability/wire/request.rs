@@ -13,9 +13,7 @@ use synod_types::{PartitionId, PrimitiveId, SessionId};
 
 use super::{sketch, stream};
 use crate::linearizability::models::primitives::Input;
-use crate::linearizability::models::{
-    EntryAction, Shard, counter, election, lock, map, set, value, {self},
-};
+use crate::linearizability::models::{self, EntryAction, Shard, counter, election, lock, map, set, value};
 
 /// Converts a command that a session sent to a partition with a sequence number; `None` if the models do not cover it.
 pub fn command(

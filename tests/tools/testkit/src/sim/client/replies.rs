@@ -11,9 +11,7 @@ use synod_types::{Error, ErrorCode, Index, Monotonic, SessionId};
 use super::{Client, Pending, Session};
 use crate::linearizability::models::primitives::Output;
 use crate::linearizability::{Completion, Operation, wire};
-use crate::oracle::expiry::{
-    Refresh, {self},
-};
+use crate::oracle::expiry::{self, Refresh};
 use crate::oracle::session::{Answered, Kind};
 use crate::sim::history::SessionEnd;
 use crate::sim::invariants::{Check, Violation, fences, state_limit};

@@ -21,9 +21,7 @@ use synod_proto::keyspace::v1::import_request::{
 use synod_proto::keyspace::v1::r#move::Stage;
 use synod_proto::keyspace::v1::record::{Item, Lease};
 use synod_proto::keyspace::v1::state_response::State;
-use synod_proto::keyspace::v1::{
-    Move, Record, {self as wire},
-};
+use synod_proto::keyspace::v1::{self as wire, Move, Record};
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::session::v1::reply;

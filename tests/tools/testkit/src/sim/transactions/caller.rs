@@ -17,9 +17,7 @@ use synod_replica::ClientId;
 use synod_transactions::{Partitions, locks_of_command, unblock};
 use synod_types::{Error, ErrorCode, Monotonic, PrimitiveKind};
 
-use crate::sim::direct::{
-    Purpose, Target, {self},
-};
+use crate::sim::direct::{self, Purpose, Target};
 use crate::sim::random::SeededRandom;
 use crate::sim::world::World;
 

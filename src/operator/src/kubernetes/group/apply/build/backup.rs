@@ -12,9 +12,7 @@ use k8s_openapi::api::core::v1::{
 use kube::api::ObjectMeta;
 use synod_api::v1alpha1::{BackupSpec, EncryptionSpec, PartitionGroupSpec, StoreSpec};
 use synod_api::{labels, names};
-use synod_controller::backup::variables::{
-    Paths, {self},
-};
+use synod_controller::backup::variables::{self, Paths};
 use synod_types::PartitionId;
 
 use super::{metadata, pods};

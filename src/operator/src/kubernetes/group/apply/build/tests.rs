@@ -1,9 +1,7 @@
 //! Tests of the desired Kubernetes objects.
 
 use serde_json::{Value, json};
-use synod_api::v1alpha1::manifest::{
-    Object, {self},
-};
+use synod_api::v1alpha1::manifest::{self, Object};
 
 use super::*;
 

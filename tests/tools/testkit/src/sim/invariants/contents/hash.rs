@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use synod_proto::hash::v1::event::Event as HashEvent;
-use synod_proto::hash::v1::{
-    Field, {self as wire},
-};
+use synod_proto::hash::v1::{self as wire, Field};
 use synod_proto::primitive::v1::{Eviction, LenResponse};
 
 use super::{Done, Event, Model, OfType, Read, State, Verdict, Write, check_due, checked_by, require, same};

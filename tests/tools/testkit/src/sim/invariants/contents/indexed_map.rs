@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use synod_proto::indexed_map::v1::event::{Event as MapEvent, Removed};
-use synod_proto::indexed_map::v1::{
-    Entry, {self as wire},
-};
+use synod_proto::indexed_map::v1::{self as wire, Entry};
 
 use super::{Done, Event, Model, OfType, Read, State, Verdict, Write, check_due, checked_by, require, same};
 use crate::sim::kinds::{Profile, collection};

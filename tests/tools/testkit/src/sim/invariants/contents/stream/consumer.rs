@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use synod_proto::primitive::v1::MessageState;
-use synod_proto::stream::v1::{
-    Acknowledgment, {self as wire},
-};
+use synod_proto::stream::v1::{self as wire, Acknowledgment};
 
 use super::Messages;
 use crate::linearizability::models::stream::is_selected;

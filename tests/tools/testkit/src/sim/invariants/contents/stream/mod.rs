@@ -12,9 +12,7 @@ use std::mem::take;
 
 use bytes::Bytes;
 use synod_proto::stream::v1::event::Event as StreamEvent;
-use synod_proto::stream::v1::{
-    Retention, {self as wire},
-};
+use synod_proto::stream::v1::{self as wire, Retention};
 
 use self::consumer::Consumer;
 use super::{Done, Event, Model, OfType, Read, State, Verdict, Write, require, same};
