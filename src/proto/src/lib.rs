@@ -66,8 +66,8 @@ pub const ETCD_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/et
 /// The metadata key of the grant in calls to replicas: an encoded [`SignedGrant`](access::v1::SignedGrant).
 pub const GRANT_METADATA: &str = "synod-grant-bin";
 
-/// The metadata key with which a session stream tells a node of 0.1.3 that it is not from a client of the first release. The
-/// value is ignored.
+/// The metadata key with which a session stream declares that its primitive IDs are not those of the first release. A node rejects
+/// a stream without the key. The value is ignored.
 pub const CURRENT_IDS_METADATA: &str = "synod-current-ids";
 
 /// The call that opens a session stream with these frames. It has [`CURRENT_IDS_METADATA`].
