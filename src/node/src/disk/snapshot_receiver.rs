@@ -44,8 +44,8 @@ pub(crate) async fn receive(
         let text = "the first chunk of a snapshot must contain the message that offers it";
         return Err(Error::new(ErrorCode::Invalid, text));
     };
-    check_sender_version(first.serves_pieces)?;
     let handle = host.recipient(peer, &message)?;
+    check_sender_version(first.serves_pieces)?;
     check_offer(&handle, &message)?;
     let (metadata, id) = (offered(&message)?, snapshot_of(&message)?);
     let offered_up_to = metadata.index;
@@ -68,9 +68,9 @@ pub(crate) async fn receive(
 
 /// Checks that a replica would accept a snapshot now, so that the sender does not transfer it in vain.
 pub(crate) fn check_ready(host: &Host, peer: &PeerIdentity, offer: OfferFilesRequest) -> Result<(), Error> {
-    check_sender_version(offer.serves_pieces)?;
     let message = offer.message.unwrap_or_default();
     let handle = host.recipient(peer, &message)?;
+    check_sender_version(offer.serves_pieces)?;
     check_offer(&handle, &message)?;
     handle.receiving.try_lock().map(drop).map_err(|_| busy())
 }

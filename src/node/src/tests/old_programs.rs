@@ -1,13 +1,14 @@
 //! Clients and nodes that are too old get an error that names the version to install.
 
 use synod_proto::peer::v1::peer_client::PeerClient;
-use synod_proto::peer::v1::{OfferFilesRequest, SnapshotChunk};
+use synod_proto::peer::v1::{Message, OfferFilesRequest, SnapshotChunk};
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{ClientFrame, Hello};
 use synod_proto::session_stream;
 use tokio_stream::StreamExt as _;
 
 use super::*;
+use crate::host::group_hash;
 
 #[track_caller]
 fn assert_names_the_version(error: &tonic::Status) {
@@ -31,9 +32,11 @@ async fn session_stream_of_the_first_client_is_rejected() {
 async fn snapshot_of_a_node_that_serves_no_pieces_is_rejected() {
     let cluster = Cluster::of_partitions(1, 1).await;
     let mut peer = PeerClient::new(synod_harness::endpoint(cluster.ports[&0].peer).connect_lazy());
-    assert_names_the_version(&peer.offer_files(OfferFilesRequest::default()).await.unwrap_err());
-    let chunks =
-        tokio_stream::once(SnapshotChunk { message: Some(Default::default()), ..Default::default() });
+    let to = cluster.replica(0).await.member_id;
+    let message = Some(Message { group: group_hash(GROUP), to, ..Message::default() });
+    let offer = OfferFilesRequest { message: message.clone(), ..Default::default() };
+    assert_names_the_version(&peer.offer_files(offer).await.unwrap_err());
+    let chunks = tokio_stream::once(SnapshotChunk { message, ..Default::default() });
     assert_names_the_version(&peer.install_snapshot(chunks).await.unwrap_err());
 }
 

@@ -234,7 +234,7 @@ async fn members_cannot_send_messages_of_another_partition() {
     let mut offer = async |partition: u32| {
         let to = replicas.iter().find(|replica| replica.partition == partition).unwrap().member_id;
         let message = Message { group: group_hash(GROUP), partition, to, ..Message::default() };
-        let chunk = SnapshotChunk { message: Some(message), serves_pieces: true, ..SnapshotChunk::default() };
+        let chunk = SnapshotChunk { message: Some(message), ..SnapshotChunk::default() };
         code(&client.install_snapshot(futures::stream::iter([chunk])).await.unwrap_err())
     };
     assert_eq!(offer(1).await, ErrorCode::Forbidden);
