@@ -114,15 +114,16 @@ async fn import_into_a_new_group_keeps_its_revisions_and_ends_earlier_watches() 
 #[tokio::test]
 async fn bug_restore_of_level_3_begins_an_epoch_unless_the_level_is_held_and_an_upgrade_begins_none() {
     let dir = tempfile::tempdir().unwrap();
-    let [original, restored, held, file] =
-        ["original", "restored", "held", "store.synod"].map(|name| dir.path().join(name));
+    let [original, restored, held] = ["original", "restored", "held"].map(|name| dir.path().join(name));
     let dev = start(&original, "replicas: 1, featureLevel: 3").await;
     let id = put(&dev, 0).await.cluster_id;
-    run(&dev, &["backup", "create", "--file"], &file).await;
     dev.stop().await;
     let lost = put(&start(&original, "replicas: 1").await, 0).await;
     assert!(lost.cluster_id == id && lost.revision < 100, "{lost:?}");
 
+    // This version writes no backup below level 5. Release `f33d055c` wrote this one with `backup create --file`, after one put
+    // into a group with the same name and spec.
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("system/etcd/level-3.synod");
     let from =
         format!("replicas: 1, bootstrap: {{fromBackup: {{source: {{url: 'file://{}'}}}}}}", file.display());
     check_new_epoch(&start(&restored, &from).await, lost).await;
