@@ -38,6 +38,7 @@ pub struct Holders {
 
 impl Holders {
     pub async fn start(view: &View, record: &Arc<Record>) -> Self {
+        assert_lock_thread_shares_network();
         let stop = Arc::new(AtomicBool::new(false));
         let histories: Vec<Arc<LockHistory>> = (0..LOCKS).map(|_| Arc::default()).collect();
         let (mut holders, mut clients) = (Vec::new(), Vec::new());
@@ -69,6 +70,20 @@ impl Holders {
             holdings.len()
         });
         grants.sum()
+    }
+}
+
+/// All clients of a process keep their locks on one thread, which stays in the network namespace of its first user. From another
+/// namespace, the holders would reach the nodes of another test, or none.
+fn assert_lock_thread_shares_network() {
+    // Systems without this directory have no namespaces.
+    let threads = std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+    for thread in threads.map(|entry| entry.path()) {
+        if std::fs::read_to_string(thread.join("comm")).is_ok_and(|name| name.trim_end() == "synod locks") {
+            let theirs = std::fs::read_link(thread.join("ns/net")).unwrap();
+            let ours = std::fs::read_link("/proc/thread-self/ns/net").unwrap();
+            assert_eq!(theirs, ours, "run this test in a process of its own");
+        }
     }
 }
 
