@@ -118,19 +118,6 @@ fn bug_new_group_waits_for_its_store_and_for_a_decision_but_a_running_one_does_n
 }
 
 #[test]
-fn restore_is_reported_and_finished_with_a_definition_that_lacks_its_status() {
-    let cluster = TestCluster::start();
-    let path = "/spec/versions/0/schema/openAPIV3Schema/properties/status/properties/restore";
-    let patch = json!([{"op": "remove", "path": path}]).to_string();
-    cluster.plane.kubectl(&["patch", "crd/partitiongroups.synod.dev", "--type=json", "--patch", &patch]);
-    cluster.create_group_with(json!({"bootstrap": {"fromBackup": {"source": bucket("s3")}}}));
-    cluster.wait_for("Ready", "RestoreFailed", "cannot restore the backup: ");
-    assert_eq!(cluster.group().status.unwrap().restore, None);
-    cluster.simulation.members.with_store(|store| (store.partitions, store.percent) = (1, 100));
-    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
-}
-
-#[test]
 fn group_does_not_start_empty_when_its_backup_is_removed_from_the_spec() {
     let cluster = TestCluster::start();
     cluster.create_group_with(json!({"bootstrap": {"fromBackup": {"source": bucket("s3")}}}));

@@ -9,10 +9,9 @@ use crate::test_cluster::TestCluster;
 use crate::volumes::CLASS;
 
 fn limits_are_raised(cluster: &TestCluster) {
-    let cases: [(&str, &str, Fault); 4] = [
+    let cases: [(&str, &str, Fault); 3] = [
         ("StatePressure", "stateBytes", |it| it.state_bytes = 60 << 20),
         ("StoragePressure", "objectBytes", |it| it.object_bytes = 60 << 20),
-        ("StoragePressure", "objectBytes", |it| it.message_bytes = 60 << 20),
         ("StoragePressure", "messageBytes", |it| it.message_bytes = 60 << 20),
     ];
     for (condition, field, fill) in cases {
