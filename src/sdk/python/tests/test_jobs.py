@@ -120,7 +120,7 @@ def test_trace_passes_through_a_stream(synod_group: Group, synod_client: Client)
 def test_group_at_level_5_records_answers_and_rejects_a_newer_feature() -> None:
     spec = {"replicas": 1, "partitions": 1, "featureLevel": 5}
     held = {"apiVersion": "synod.dev/v1alpha1", "kind": "PartitionGroup", "metadata": {"name": "held"}, "spec": spec}
-    with Group(manifests=json.dumps(held)) as group, group.connect(tracer=TRACER) as client:
+    with Group(manifests=json.dumps(held)) as group, group.connect() as client:
         jobs = client.queue("jobs")
         jobs.push(*ANSWERS)
         answer_each(jobs, retry_delay=200)
