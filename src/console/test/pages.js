@@ -496,7 +496,7 @@ inTab("token is asked for and sent as a header", async (page) => {
 
 inTab("overview shows the backup window", async (page) => {
   await page.goto("/#/default/sample");
-  await shows(page, "Backup", /Restorable from\d{4}-.*Restorable until\d{4}-.*Last base.*ago.*Verificationnever/);
+  await shows(page, "Backup", /Restorable from\d{4}-.*Restorable until\d{4}-.*Last base.*ago.*VerificationSucceeded/);
   await shows(page, "Conditions", /BackedUp.*TrueCurrent/);
   await page.goto("/#/default/empty");
   await shows(page, "Backup", "No backup");
