@@ -118,6 +118,28 @@ async fn redrive_takes_the_ids_of_dead_letters_and_leaves_other_messages_alone()
 }
 
 #[tokio::test]
+async fn redrive_rejects_a_number_that_is_also_the_id_of_another_message() {
+    let synod = Synod::start(1, 1).await;
+    synod.line("queue push jobs work --id first").await;
+    settle(&synod, "queue receive jobs", "queue nack jobs --never").await;
+    let number = synod.json(&words("queue failed jobs")).await[0]["id"].as_str().unwrap().to_owned();
+    synod.line(&format!("queue push jobs work --id {number}")).await;
+
+    for state in ["ready", "dead"] {
+        if state == "dead" {
+            settle(&synod, "queue receive jobs", "queue nack jobs --never").await;
+        }
+        let before = fields(&synod, "queue list jobs --all", "message_id").await;
+        let both = synod.run(&["queue", "redrive", "jobs", "first", &number, "--discard"]).await;
+        assert!(both.code == 2 && both.err.contains(&format!("@dead-{number}")), "{state}: {both:?}");
+        assert_eq!(fields(&synod, "queue list jobs --all", "message_id").await, before, "{state}");
+    }
+    synod.line(&format!("queue redrive jobs @dead-{number} --discard")).await;
+    assert_eq!(fields(&synod, "queue list jobs --all", "message_id").await, json!([[number]]));
+    assert_eq!(synod.json(&["queue", "redrive", "jobs", &number]).await, json!({ "moved": 1 }));
+}
+
+#[tokio::test]
 async fn listing_shortens_errors_and_marks_a_message_that_expires_before_it_is_due() {
     let synod = Synod::start(1, 1).await;
     let error = format!("start{}end", "é".repeat(100));
