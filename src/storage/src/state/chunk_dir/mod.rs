@@ -197,7 +197,11 @@ impl ChunkDir {
 
     /// Makes the names of the files durable.
     pub(crate) fn sync(&self) -> disk::Result<()> {
-        self.disk.sync_dir(&self.path)
+        match self.disk.sync_dir(&self.path) {
+            // The first file creates the directory, so a state with only holes has none.
+            Err(error) if error.kind == DiskErrorKind::NotFound => Ok(()),
+            synced => synced,
+        }
     }
 
     /// The names in the directory that are neither listed nor in use. The directory does not have to exist.
@@ -325,5 +329,18 @@ impl ChunkDir {
     /// Sets whether snapshots must save space, and refer to all files instead of copying small states.
     pub fn set_space_short(&self, is_short: bool) {
         self.files().is_space_short = is_short;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::SimDisk;
+
+    #[test]
+    fn state_with_only_a_hole_becomes_durable_without_a_directory() {
+        let dir = ChunkDir::new(Arc::new(SimDisk::new(1)), "/chunks".into(), FileThresholds::SMALLEST);
+        dir.hole(100).make_durable().unwrap();
+        dir.sync().unwrap();
     }
 }
