@@ -77,6 +77,8 @@ pub struct RepairReport {
     pub undecided: Vec<String>,
     /// A member that has applied the entry that this replica cannot apply.
     pub ahead: Option<MemberId>,
+    /// The last entry that any member had applied when it answered.
+    pub last_applied: LogIndex,
 }
 
 impl Damage {
@@ -99,6 +101,7 @@ impl Damage {
                     (copies.into_iter().flat_map(|copies| copies.values), damaged.len());
                 damaged.retain(|piece| !values.next().is_some_and(|value| piece.mend(&value)));
                 report.repaired += (before - damaged.len()) as u64;
+                report.last_applied = report.last_applied.max(applied.unwrap_or_default());
                 if applied < Some(self.snapshot) {
                     report.undecided.push(member.node.clone());
                 } else if self.blocked != LogIndex(0) && applied >= Some(self.blocked) {

@@ -111,9 +111,9 @@ impl Replica {
             // Only a leader does this, and another round follows if it fails.
             let _ = self.protocol.transfer(ahead);
         }
-        // The others might have removed the pieces since.
-        let is_final =
-            report.undecided.is_empty() && report.ahead.is_none() && self.lag() <= CAUGHT_UP_ENTRIES;
+        // A member can lack a piece because an entry has removed it that this replica has not applied yet.
+        let has_caught_up = self.machine.applied().log_index >= report.last_applied;
+        let is_final = report.undecided.is_empty() && report.ahead.is_none() && has_caught_up;
         let mut known = std::mem::take(&mut self.repairs.lost);
         let (mut faults, mut new) = (Vec::new(), Vec::new());
         for piece in &report.unrepaired {

@@ -147,6 +147,23 @@ fn bug_move_that_could_reach_a_lost_message_is_not_logged() {
 }
 
 #[test]
+fn piece_is_not_lost_while_another_member_has_applied_more() {
+    let (mut partition, disk, _) = partition();
+    let newest = disk.list("/chunks".as_ref()).unwrap().into_iter().max().unwrap();
+    disk.flip_bit(&Path::new("/chunks").join(newest), 1_000, 0).unwrap();
+    let store = partition.replica.machine().store();
+    assert_eq!(store.scan(Table::Payloads, KeyRange::all()).filter(Result::is_err).count(), 1);
+
+    // The next entry might remove the piece.
+    let applied = partition.replica.machine().applied().log_index;
+    for (last_applied, lost) in [(applied.next(), 0), (applied, 1)] {
+        let report = partition.replica.damage().repair(&mut Alone(Vec::new()));
+        partition.report(Input::Repaired(crate::RepairReport { last_applied, ..report }));
+        assert_eq!(partition.replica.lost_pieces().count(), lost);
+    }
+}
+
+#[test]
 fn entry_that_needs_a_lost_message_of_level_2_stops_the_partition_until_it_is_discarded() {
     let (mut partition, disk, [stream, _]) = partition_at(FeatureLevel(2));
     let map = partition.create(PrimitiveKind::Map, "m");
