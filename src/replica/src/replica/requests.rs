@@ -212,7 +212,7 @@ impl Replica {
     ) -> Result<(), Error> {
         let writes_max = self.options.writes_in_flight_max;
         let bytes_max = self.buffer_bytes(self.options.writes_queued_bytes_max);
-        let lacks_writes = self.proposals.in_flight() + self.answers.len() >= writes_max;
+        let lacks_writes = self.writes_in_flight() >= writes_max;
         let lacks_bytes = self.proposals.queued_bytes() >= bytes_max;
         // The queue compares the applications to decide which write must go, so it needs the new one first.
         self.proposals.push(proposal, waiter, subject, self.now);

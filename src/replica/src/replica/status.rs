@@ -108,9 +108,9 @@ impl Replica {
         self.protocol.proposal()
     }
 
-    /// Number of writes that wait for their outcome. Cheap.
-    pub const fn writes_in_flight(&self) -> usize {
-        self.proposals.in_flight()
+    /// Number of writes that wait for their outcome, or for the payloads of their reply.
+    pub fn writes_in_flight(&self) -> usize {
+        self.proposals.in_flight() + self.answers.len()
     }
 
     /// The application that writes most, if this replica leads and gets more writes than the partition can store. Cheap.
