@@ -44,7 +44,7 @@ fn old_level_is_raised_before_any_request_despite_crashes_and_leader_changes() {
 
 #[test]
 fn values_that_are_intact_on_any_replica_are_repaired_on_all() {
-    const SEEDS_MAX: u64 = 30;
+    const SEEDS_MAX: u64 = 200;
     let seeds = by_effort(3, SEEDS_MAX);
     for level in SERVED_LEVELS {
         let summary = run(Focus::DamagedValues, level, 0..seeds);

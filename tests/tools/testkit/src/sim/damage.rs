@@ -57,7 +57,13 @@ impl World {
         }
         let id = stored[self.random.below(stored.len() as u64) as usize].id();
         let keeper = (id.hash % self.nodes.len() as u128) as usize;
-        let is_durable = self.nodes[keeper].working().is_some_and(|process| !process.is_writing);
+        let Some(process) = self.nodes[node].working() else { return };
+        let applied = process.replica.machine().applied().log_index;
+        let created_by = *self.values_created_by.entry(id.clone()).or_insert(applied);
+        // A keeper that restarts without the commit has the value only in an entry, which a snapshot of the leader can replace.
+        let is_durable = self.nodes[keeper]
+            .working()
+            .is_some_and(|process| !process.is_writing && process.logged_commit >= created_by);
         if !is_durable || self.copy_on(keeper, id).is_none_or(|piece| piece.load().is_err()) {
             return;
         }

@@ -33,6 +33,11 @@ impl World {
             return;
         }
         process.is_sealed = false;
+        if let Write::Persist(persist) = &write
+            && let Some(hard_state) = &persist.hard_state
+        {
+            process.logged_commit = hard_state.commit;
+        }
         process.writes.push(write);
         if !process.is_writing {
             process.is_writing = true;
@@ -287,7 +292,10 @@ impl World {
             {
                 return Err(Violation::new("snapshots", error.to_string()));
             }
-            Err(_) => return Ok(false),
+            Err(error) => {
+                self.note(node, format_args!("rejects a snapshot: {error}"));
+                return Ok(false);
+            }
         };
         let incarnation = self.nodes[node].incarnation;
         match &self.nodes[node].stage {

@@ -11,7 +11,7 @@ use synod_replica::{Admin, ClientId, Damage, Features, FitnessReport, Input, Rep
 use synod_storage::Piece;
 use synod_storage::disk::SimDisk;
 use synod_storage::identity::Identity;
-use synod_types::{MemberId, Monotonic};
+use synod_types::{LogIndex, MemberId, Monotonic};
 
 use super::clock::NodeClock;
 
@@ -127,6 +127,8 @@ pub(super) struct Process {
     pub(super) log: Option<LogWriter>,
     pub(super) writes: Vec<Write>,
     pub(super) is_writing: bool,
+    /// The commit index in the last write to the log. After a restart, the replica applies its log only up to there.
+    pub(super) logged_commit: LogIndex,
     pub(super) appended: Appended,
     /// Counts syncs, to detect idle periods.
     pub(super) syncs: u64,
@@ -158,6 +160,7 @@ impl Process {
             log: Some(log),
             writes: Vec::new(),
             is_writing: false,
+            logged_commit: LogIndex(0),
             appended: Appended::ForLog,
             syncs: 0,
             is_sealed: false,

@@ -80,6 +80,8 @@ pub(super) struct Workload {
     is_reading_back: bool,
     /// Whether the client sends sequential reads after the final reads.
     pub(super) keeps_reading: bool,
+    /// Whether many requests push and move messages. A move reads its payload, so damage to that blocks its entry.
+    pub(super) moves_messages: bool,
     /// The command that continues an earlier one.
     pub(super) follow_up: Option<Command>,
     samples: Samples,
@@ -125,6 +127,7 @@ impl Workload {
             final_reads: Vec::new(),
             is_reading_back: false,
             keeps_reading: false,
+            moves_messages: false,
             follow_up: None,
             samples: Samples::new(Mix {
                 keys: &KEYS,
@@ -168,6 +171,9 @@ impl Workload {
         if let Some(command) = self.follow_up.take_if(|_| random.one_in(2)) {
             return Some(ClientRequest::Command(command));
         }
+        if self.moves_messages && random.one_in(3) {
+            return Some(self.push_or_move(random, session));
+        }
         if random.one_in(12) {
             let (_, id, _) = random.pick(&retaining_streams())?;
             let operation = Some(self.samples.stream_command(random));
@@ -208,6 +214,18 @@ impl Workload {
         let number = random.below(PRIMITIVES_PER_TYPE);
         let draft = self.samples.request(random, session.get(), kind, number == RESTRICTED);
         ClientRequest::of(draft, kind, number, random)
+    }
+
+    /// A random push to a queue, or a move between two.
+    fn push_or_move(&mut self, random: &mut SeededRandom, session: SessionId) -> ClientRequest {
+        loop {
+            let request = self.request(random, session, PrimitiveKind::Queue);
+            if let ClientRequest::Command(command) = &request
+                && matches!(command.operation, Some(Operation::QueuePush(_) | Operation::QueueMove(_)))
+            {
+                return request;
+            }
+        }
     }
 
     /// Creates, uses or deletes a primitive that no other request uses.

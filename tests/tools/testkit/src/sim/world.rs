@@ -9,9 +9,10 @@ use synod_proto::session::v1::reply;
 use synod_proto::types::v1::Member;
 use synod_protocol::{Configuration as ReplicationConfiguration, Message, ProtocolKind};
 use synod_replica::{BootstrapConfiguration, ClientId, Configuration, Features, FitnessReport, Tag};
+use synod_storage::PieceId;
 use synod_storage::disk::SimDisk;
 use synod_types::{
-    Error, Index, LogTime, MemberId, Monotonic, PartitionId, Position, Random as _, SlotTable,
+    Error, Index, LogIndex, LogTime, MemberId, Monotonic, PartitionId, Position, Random as _, SlotTable,
 };
 
 use super::client::Client;
@@ -141,6 +142,8 @@ pub(super) struct World {
     pub(super) answers: u64,
     /// Number of damaged values that nodes have received from others.
     pub(super) repaired: u64,
+    /// For each value that was selected for damage, an entry up to which the log has created it.
+    pub(super) values_created_by: BTreeMap<PieceId, LogIndex>,
     /// Number of faults that have hit a leader before it had raised an old level.
     pub(super) interrupted_raises: u64,
     /// Whether all faults have ended.
@@ -186,8 +189,11 @@ impl World {
             members.push(member(node, identity.member.get()));
         }
         let bootstrap_configuration = bootstrap_configuration(&plan, members)?;
-        let clients =
+        let mut clients: Vec<_> =
             (0..plan.clients).map(|client| Client::new(client, &plan.limits, random.split())).collect();
+        for client in &mut clients {
+            client.workload.moves_messages = plan.damages_values;
+        }
         let numbers = plan.clients..plan.clients + LIBRARY_CLIENTS;
         let library_clients =
             numbers.map(|client| LibraryClient::new(client, &plan.limits, random.split())).collect();
@@ -224,6 +230,7 @@ impl World {
             events: 0,
             answers: 0,
             repaired: 0,
+            values_created_by: BTreeMap::new(),
             interrupted_raises: 0,
             faults_ended: false,
             is_set_up: false,
