@@ -100,8 +100,9 @@ fn no_tree_of_restores_recoveries_and_bumps_repeats_an_epoch_or_a_revision() {
             let (source, revision, seen) = &states[random.below(states.len() as u64) as usize];
             machine = match random.below(3) {
                 0 => {
-                    // Indexes that a recovery has put ahead of the clock take the revisions with them.
-                    follows_clock &= source.applied().index.get() < number_by_clock(LogTime(now_ms));
+                    // Indexes or positions that a recovery has put ahead of the clock take the revisions with them.
+                    let highest = source.applied().index.get().max(source.applied().position.get());
+                    follows_clock &= highest < number_by_clock(LogTime(now_ms));
                     restored(source, 4, now_ms)
                 }
                 1 => recovered(source, now_ms),
