@@ -44,7 +44,7 @@ pub use clock::SystemClock;
 pub use config::{Config, Hosting, ListenError};
 pub use disk::log::{LogWriter, Write};
 pub use disk::replica_dir::{
-    CatchUp, Opened, ReplicaDir, ReplicaDirError, accept_snapshot, restart, set_space_short,
+    CatchUp, Opened, OwnValues, ReplicaDir, ReplicaDirError, accept_snapshot, restart, set_space_short,
 };
 pub use host::notice::{describe_etcd_port, set_gateway_notice};
 pub use memory::buffers::Buffers;

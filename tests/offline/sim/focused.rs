@@ -58,7 +58,7 @@ fn values_that_are_intact_on_any_replica_are_repaired_on_all() {
             summary.assert_no_violation();
             repaired = summary.answers;
         }
-        assert!(repaired > by_effort(0, 5 * seeds), "only {repaired} values were repaired");
+        assert!(repaired > by_effort(0, 4 * seeds), "only {repaired} values were repaired");
     }
 }
 

@@ -22,7 +22,7 @@ use tonic::Streaming;
 
 use crate::clock::SystemRandom;
 use crate::disk::pieces::PieceReader;
-use crate::disk::replica_dir::{CatchUp, ReplicaDirError, accept_snapshot};
+use crate::disk::replica_dir::{CatchUp, OwnValues, ReplicaDirError, accept_snapshot};
 use crate::disk::snapshots::{blocking, offered, snapshot_of};
 use crate::host::Host;
 use crate::host::driver::Mail;
@@ -142,7 +142,7 @@ fn install(
 ) -> Result<(), Error> {
     let own = match handle.status() {
         ReplicaStatus::Running(running) => {
-            host.wait_for(async move { running.inspect(|it| it.machine().store().files().cloned()).await })
+            host.wait_for(async move { running.inspect(|replica| OwnValues::of(replica.machine())).await })
         }
         _ => None,
     };

@@ -247,7 +247,7 @@ impl History {
     }
 
     /// The payloads of all events and results.
-    pub(crate) fn pieces(&self) -> impl Iterator<Item = &Piece> {
+    pub fn pieces(&self) -> impl Iterator<Item = &Piece> {
         self.references.values().flat_map(References::pieces)
     }
 

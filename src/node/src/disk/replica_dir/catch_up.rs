@@ -3,6 +3,8 @@
 //! The files of two replicas differ, although their values are equal. So the replica keeps its own files, reads only the values
 //! that it lacks from the sender, and saves a snapshot of its own.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use synod_protocol::SnapshotMetadata;
 use synod_replica::machine::Machine;
@@ -18,12 +20,42 @@ use super::{ReplicaDir, ReplicaDirError, check_content};
 pub struct CatchUp<'a> {
     /// The member that has sent the snapshot.
     pub sender: MemberId,
-    /// The tables of the current state, if there is one.
-    pub own: Option<FileTables>,
+    /// The values of the current state, if there is one.
+    pub own: Option<OwnValues>,
     /// The space that new values can take.
     pub free_bytes: u64,
     /// Reads pieces from the sender.
     pub read: &'a mut ReadPieces<'a>,
+}
+
+/// The values that a replica has before it receives a snapshot.
+pub struct OwnValues {
+    tables: FileTables,
+    /// Its results and events have the payloads of messages that have left the tables.
+    history: History,
+}
+
+impl OwnValues {
+    /// `None` if the state has no tables in files. Cheap.
+    pub fn of(machine: &Machine) -> Option<Self> {
+        Some(Self { tables: machine.store().files()?.clone(), history: machine.history().clone() })
+    }
+
+    /// Completes the results and events of a snapshot whose payloads were damaged on the sender. The snapshot is about to replace
+    /// what might be the last intact copy. Returns whether it has added any.
+    fn mend(&self, received: &History) -> bool {
+        let missing: Vec<_> = received.pieces().filter(|piece| piece.value().is_none()).collect();
+        if missing.is_empty() {
+            return false;
+        }
+        let referenced: BTreeMap<_, _> = self.history.pieces().map(|piece| (piece.id(), piece)).collect();
+        let mut is_mended = false;
+        for piece in missing {
+            let value = referenced.get(piece.id()).and_then(|own| own.load().ok());
+            is_mended |= value.is_some_and(|value| piece.mend(&value)) || self.tables.mend(piece);
+        }
+        is_mended
+    }
 }
 
 /// Reads pieces from the member with a peer address. A value is empty if the member has no intact copy.
@@ -50,7 +82,10 @@ pub fn accept_snapshot(
         if loaded.is_err() && !was_stored {
             dir.snapshots()?.remove(file.id)?;
         }
-        return loaded.map(|(store, history)| (store, history, file.bytes));
+        let (store, history) = loaded?;
+        let is_mended = catch_up.own.is_some_and(|own| own.mend(&history));
+        let bytes = if is_mended { save(dir, offered, &store, &history)? } else { file.bytes };
+        return Ok((store, history, bytes));
     }
     let (mut store, history) = dir.load_state(&reader)?;
     drop((reader, receiver));
@@ -61,10 +96,13 @@ pub fn accept_snapshot(
         .ok_or_else(|| Error::new(ErrorCode::Unavailable, "the sender is not a member in its snapshot"))?;
     let read = |pieces: &[Piece]| (catch_up.read)(&sender, pieces);
 
+    if let Some(own) = &catch_up.own {
+        own.mend(&history);
+    }
     let (target, hash) = (store.files().cloned().unwrap_or_default(), store.hash());
     let resumed = dir.unfinished_transfer.lock().take().map(|(_, tables)| tables);
     let empty = dir.new_store()?.files().cloned().unwrap_or_default();
-    let mut own = resumed.or(catch_up.own).unwrap_or(empty);
+    let mut own = resumed.or(catch_up.own.map(|own| own.tables)).unwrap_or(empty);
     if let Err(error) = complete(&mut own, &target, catch_up.free_bytes, read) {
         *dir.unfinished_transfer.lock() = Some((offered.index, own));
         return Err(dir.chunks.take_load_error().map_or(error, Into::into));
@@ -73,9 +111,19 @@ pub fn accept_snapshot(
     if store.hash() != hash {
         return Err(Fault::new("the state differs from the snapshot that was received".to_owned()).into());
     }
-    let job = SnapshotJob { metadata: offered.clone(), state: store.snapshot(), history: history.clone() };
-    let bytes = dir.save(job, false, || {}).map_err(ReplicaDirError::of_saving)?;
+    let bytes = save(dir, offered, &store, &history)?;
     Ok((store, history, bytes))
+}
+
+/// Saves a snapshot of this replica's own, and returns its size.
+fn save(
+    dir: &ReplicaDir,
+    offered: &SnapshotMetadata,
+    store: &MemoryStore,
+    history: &History,
+) -> Result<u64, ReplicaDirError> {
+    let job = SnapshotJob { metadata: offered.clone(), state: store.snapshot(), history: history.clone() };
+    Ok(dir.save(job, false, || {}).map_err(ReplicaDirError::of_saving)?)
 }
 
 /// Gives the tables the content of `target`.

@@ -42,7 +42,7 @@ use synod_storage::wal::{self, Batch, SnapshotMark, Wal, WalError, WalOptions};
 use synod_storage::{DamagedFiles, newest_despite_files, preload_newest};
 use synod_types::{Error, ErrorCode, LogIndex, MemberId, Random};
 
-pub use self::catch_up::{CatchUp, accept_snapshot};
+pub use self::catch_up::{CatchUp, OwnValues, accept_snapshot};
 use self::damage::Findings;
 pub(crate) use self::long_log::BYTES_MAX as LOG_BYTES_MAX;
 use crate::disk::log::from_record;

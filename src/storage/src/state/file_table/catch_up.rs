@@ -25,6 +25,13 @@ impl FileTables {
         Ok(())
     }
 
+    /// Gives a piece its value, if these tables have an intact copy. Returns whether they have.
+    pub fn mend(&self, piece: &Piece) -> bool {
+        let id = piece.id();
+        let Ok(Some(own)) = self.get(id.table).piece(&id.key) else { return false };
+        own.load().is_ok_and(|value| piece.mend(&value))
+    }
+
     /// The pieces of `target` whose keys these tables do not have.
     pub fn lacking(&self, target: &Self) -> impl Iterator<Item = Result<Piece, Fault>> + use<> {
         let tables = self.all().map(Clone::clone).into_iter().zip(target.all().map(Clone::clone));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_node::{CatchUp, ReplicaDirError, Write, accept_snapshot, set_space_short};
+use synod_node::{CatchUp, OwnValues, ReplicaDirError, Write, accept_snapshot, set_space_short};
 use synod_protocol::{Message, SnapshotMetadata};
 use synod_replica::{Input, SnapshotJob};
 use synod_storage::Piece;
@@ -277,7 +277,7 @@ impl World {
     ) -> Result<bool, Violation> {
         let (state, offered) = (&self.nodes[node], &message.snapshot.clone().unwrap_or_default());
         let (replica_dir, of) = (state.replica_dir.clone(), (GROUP, self.plan.partition));
-        let own = state.working().and_then(|process| process.replica.machine().store().files().cloned());
+        let own = state.working().and_then(|process| OwnValues::of(process.replica.machine()));
         let read = &mut |_: &str, pieces: &[Piece]| {
             self.damage_value(node);
             let copies = self.read_pieces((node, message.to), (from, message.from), pieces, LogIndex(0));
