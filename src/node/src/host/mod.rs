@@ -84,6 +84,8 @@ pub(crate) struct Host {
     pub(crate) drain: Drain,
     pub(crate) gateway_notice: notice::GatewayNotice,
     pub(crate) forwarder: Forwarder,
+    /// For the polls for a new leader. They drop a connection after a short wait, so they share none with calls.
+    pub(crate) poll_forwarder: Forwarder,
     pub(crate) buffers: Buffers,
     pub(crate) responses: Responses,
     runtime: tokio::runtime::Handle,
@@ -109,7 +111,8 @@ impl Host {
         metrics: Arc<Metrics>,
         runtime: tokio::runtime::Handle,
     ) -> Self {
-        let (forwarder, buffers) = (Forwarder::new(peers.dialer.clone()), Buffers::default());
+        let [forwarder, poll_forwarder] = [(); 2].map(|()| Forwarder::new(peers.dialer.clone()));
+        let buffers = Buffers::default();
         if hosting.is_in_set {
             config.wal_segment_bytes = config.wal_segment_bytes.min(SET_SEGMENT_BYTES);
         }
@@ -130,6 +133,7 @@ impl Host {
             drain: Drain::default(),
             gateway_notice: notice::GatewayNotice::default(),
             forwarder,
+            poll_forwarder,
             responses: Responses::new(buffers.clone()),
             buffers,
             runtime,

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use futures::future::{BoxFuture, Shared};
 use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use synod_proto::GRANT_METADATA;
 use synod_proto::access::v1::SignedGrant;
@@ -19,7 +20,8 @@ use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{CancelWatch, ClientFrame, Hello, Reply, Request, ServerFrame, request};
 use synod_types::{Error, ErrorCode};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
@@ -61,12 +63,28 @@ pub(crate) struct Destination {
 /// The result of opening a stream, or `None` until there is one. The first caller opens it while the others wait for the lock.
 type SharedStream = Arc<tokio::sync::Mutex<Option<Result<mpsc::UnboundedSender<PendingRequest>, Error>>>>;
 
+/// The result of an attempt to connect.
+type Attempt = Shared<BoxFuture<'static, Result<Channel, Error>>>;
+
+/// A connection to a replica. A task continues the attempt after its callers have given up: if each of them began another
+/// handshake, a busy node would finish none.
+struct Connection {
+    attempt: Attempt,
+    task: AbortHandle,
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
 /// The streams to replicas on other nodes.
 pub(crate) struct Forwarder {
     dialer: Dialer,
     streams: Mutex<BTreeMap<Destination, SharedStream>>,
     /// The connections, by destinations without a sender.
-    channels: Mutex<BTreeMap<(Destination, Reader), Channel>>,
+    connections: Mutex<BTreeMap<(Destination, Reader), Connection>>,
     /// The last known leaders of the partitions that this node does not host.
     leaders: Mutex<BTreeMap<(Arc<str>, u32), String>>,
     pub(super) polls: LeaderPolls,
@@ -102,7 +120,7 @@ impl Forwarder {
         Self {
             dialer,
             streams: Mutex::new(BTreeMap::new()),
-            channels: Mutex::new(BTreeMap::new()),
+            connections: Mutex::new(BTreeMap::new()),
             leaders: Mutex::new(BTreeMap::new()),
             polls: LeaderPolls::default(),
         }
@@ -123,7 +141,7 @@ impl Forwarder {
     pub(crate) fn disconnect(&self, destination: &Destination) {
         self.streams.lock().remove(destination);
         let replica = Destination { sender: Forwarded::default(), ..destination.clone() };
-        self.channels.lock().retain(|(to, _), _| *to != replica);
+        self.connections.lock().retain(|(to, _), _| *to != replica);
     }
 
     /// Starts a request with many responses on another node.
@@ -222,7 +240,7 @@ impl Forwarder {
         self.connect(destination, Reader::Client, first, rest).await
     }
 
-    /// Opens a session stream. After a failure, the next one uses a new connection.
+    /// Opens a session stream. After a failure, the next one uses a new connection, unless the handshake has taken most of the time.
     async fn connect(
         &self,
         destination: &Destination,
@@ -230,28 +248,43 @@ impl Forwarder {
         first: ClientFrame,
         rest: Outbound,
     ) -> Result<Streaming<ServerFrame>, Error> {
-        let Destination { address, group, partition, .. } = destination;
         let key = (Destination { sender: Forwarded::default(), ..destination.clone() }, reader);
-        let channels = || self.channels.lock();
-        let known = channels().get(&key).cloned();
+        let attempt = self.attempt(&key);
+        let mut connected_at = None;
         let opening = async {
-            let channel = match known {
-                Some(channel) => channel,
-                None => {
-                    let channel = self.dialer.connect_to_replica(address, group, *partition, reader).await;
-                    let channel = channel.map_err(|error| unreachable(address, reason(&error)))?;
-                    channels().insert(key.clone(), channel.clone());
-                    channel
-                }
-            };
+            let channel = attempt.clone().await?;
+            connected_at = Some(Instant::now());
             open(channel, destination, first, rest).await
         };
-        let opened =
-            timeout(OPEN_TIMEOUT, opening).await.unwrap_or_else(|_| Err(unreachable(address, "timeout")));
+        let timed_out = || Err(unreachable(&destination.address, "timeout"));
+        let opened = match timeout(OPEN_TIMEOUT, opening).await {
+            Ok(opened) => opened,
+            Err(_) if connected_at.is_none_or(|at| at.elapsed() < OPEN_TIMEOUT / 2) => return timed_out(),
+            Err(_) => timed_out(),
+        };
         if opened.as_ref().is_err_and(|error| error.code() == ErrorCode::NotLeader) {
-            channels().remove(&key);
+            // Another caller can have replaced the connection.
+            self.connections.lock().retain(|_, connection| !connection.attempt.ptr_eq(&attempt));
         }
         opened
+    }
+
+    /// The last attempt to connect to a replica, or a new one if that has failed.
+    fn attempt(&self, key: &(Destination, Reader)) -> Attempt {
+        let mut connections = self.connections.lock();
+        if let Some(known) = connections.get(key).filter(|it| !matches!(it.attempt.peek(), Some(Err(_)))) {
+            return known.attempt.clone();
+        }
+        let dialer = self.dialer.clone();
+        let (Destination { address, group, partition, .. }, reader) = key.clone();
+        let connect = async move {
+            let channel = dialer.connect_to_replica(&address, &group, partition, reader).await;
+            channel.map_err(|error| unreachable(&address, reason(&error)))
+        };
+        let attempt = connect.boxed().shared();
+        let task = tokio::spawn(attempt.clone()).abort_handle();
+        connections.insert(key.clone(), Connection { attempt: attempt.clone(), task });
+        attempt
     }
 }
 

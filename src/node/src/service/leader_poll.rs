@@ -61,8 +61,8 @@ trait Replicas: Send + Sync + 'static {
     /// Lets the next question to an address use a new connection.
     fn disconnect(&self, address: &str);
 
-    /// Sends later requests to this address.
-    fn note_leader(&self, address: &str);
+    /// Sends later requests to the leader. Those for the silent address, which can be a Service, get a new connection.
+    fn note_leader(&self, leader: &str, silent: &str);
 }
 
 /// A partition that this node does not host, as a caller can reach it.
@@ -85,18 +85,21 @@ impl Replicas for RemotePartition {
 
     async fn ask(&self, address: &str) -> Option<WireError> {
         let body = request::Body::KeepAlive(KeepAlive { session_id: 0 });
-        match self.client.host().forwarder.forward(self.at(address), body, None, None).await.ok()?.body? {
+        let reply = self.client.host().poll_forwarder.forward(self.at(address), body, None, None).await;
+        match reply.ok()?.body? {
             reply::Body::Error(error) => Some(error),
             _ => None,
         }
     }
 
     fn disconnect(&self, address: &str) {
-        self.client.host().forwarder.disconnect(&self.at(address));
+        self.client.host().poll_forwarder.disconnect(&self.at(address));
     }
 
-    fn note_leader(&self, address: &str) {
-        self.client.host().forwarder.note_leader(self.at(address));
+    fn note_leader(&self, leader: &str, silent: &str) {
+        let forwarder = &self.client.host().forwarder;
+        forwarder.note_leader(self.at(leader));
+        forwarder.disconnect(&self.at(silent));
     }
 }
 
@@ -135,7 +138,7 @@ impl LeaderPolls {
             tokio::spawn(async move {
                 if let Ok(leader) = timeout(POLL_TIME, find(&replicas, &silent)).await {
                     tracing::info!(silent, leader, "forwarding to a new leader");
-                    replicas.note_leader(&leader);
+                    replicas.note_leader(&leader, &silent);
                     found.send_replace(Some(leader));
                 }
             });
@@ -182,14 +185,19 @@ impl<R: Replicas> Search<'_, R> {
             }
         }
         let mut limit = RESPONSE_LIMIT;
+        let mut has_moved_on = false;
         loop {
             match timeout(limit, self.replicas.ask(address)).await {
                 Ok(Some(response)) => {
                     self.has_response.store(true, Ordering::Relaxed);
-                    if let Some(named) = response.leader.map(|it| it.client_address)
-                        && self.is_successor(&named).await
-                    {
-                        return Some(named);
+                    match response.leader.map(|it| it.client_address) {
+                        Some(named) if self.is_successor(&named).await => return Some(named),
+                        // The replica can be cut off. Only once, because none knows a leader during an election.
+                        None if response.code == ErrorCode::NotLeader.number() && !has_moved_on => {
+                            self.replicas.disconnect(address);
+                            has_moved_on = true;
+                        }
+                        _ => {}
                     }
                 }
                 Ok(None) if !self.is_only => return None,
@@ -222,7 +230,7 @@ mod tests {
 
     use super::*;
 
-    /// The leader that a node knows at a time in milliseconds, or `None` if the node is silent.
+    /// The leader that a node knows at a time in milliseconds, or `None` if the node is silent. Empty if it knows none.
     type View = fn(&str, u128) -> Option<&'static str>;
 
     /// Nodes `a`, `b` and `c`, and a Service that gives each connection to the next of them.
@@ -273,7 +281,8 @@ mod tests {
                 return std::future::pending().await;
             };
             let code = if leader == node { ErrorCode::SessionNotFound } else { ErrorCode::NotLeader };
-            let leader = Some(LeaderHint { client_address: leader.into(), ..LeaderHint::default() });
+            let hint = LeaderHint { client_address: leader.into(), ..LeaderHint::default() };
+            let leader = (!leader.is_empty()).then_some(hint);
             Some(WireError { leader, ..Error::new(code, "").into() })
         }
 
@@ -282,8 +291,8 @@ mod tests {
             self.connected.lock().remove(address);
         }
 
-        fn note_leader(&self, address: &str) {
-            self.events.lock().push(format!("note {address}"));
+        fn note_leader(&self, leader: &str, _: &str) {
+            self.events.lock().push(format!("note {leader}"));
         }
     }
 
@@ -335,6 +344,13 @@ mod tests {
             assert_eq!(leader.as_deref(), Some("c"), "{silent}");
             assert!(script.start.elapsed() <= Duration::from_millis(1_600), "{:?}", script.start.elapsed());
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_follow_the_election_if_the_service_leads_to_a_replica_that_is_cut_off() {
+        let (leader, _) =
+            run(&["service"], |node, ms| if node == "b" { Some("") } else { election(node, ms) }).await;
+        assert_eq!(leader.as_deref(), Some("c"));
     }
 
     #[tokio::test(start_paused = true)]

@@ -181,6 +181,29 @@ async fn node_connects_to_a_member_whose_handshake_is_slow() {
 }
 
 #[tokio::test]
+async fn call_reaches_another_partition_whose_handshakes_outlast_each_attempt() {
+    let mut cluster = Cluster::default().with_tls(WHOLE_GROUP).started(2).await;
+    bootstrap_separately(&mut cluster).await;
+    let node = cluster.nodes[&1].client_address();
+    let listener = tokio::net::TcpListener::bind((node.ip(), 0)).await.unwrap();
+    cluster.nodes[&0].set_partition_addresses(vec![listener.local_addr().unwrap().to_string()]);
+    tokio::spawn(async move {
+        while let Ok((mut incoming, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                // Longer than an attempt to forward a call may take.
+                tokio::time::sleep(std::time::Duration::from_millis(2_200)).await;
+                tokio::io::copy_bidirectional(&mut incoming, &mut TcpStream::connect(node).await?).await
+            });
+        }
+    });
+    let client = cluster.ca().client("cart", "all=read");
+    let channel = cluster.ca().endpoint(cluster.nodes[&0].client_address(), Some(&client)).connect().await;
+    let mut counter = CounterClient::new(channel.unwrap());
+    // The name belongs to partition 1.
+    eventually("the call succeeds", async || counter.get(GetRequest { primitive: named("foo") }).await).await;
+}
+
+#[tokio::test]
 async fn node_connects_only_to_members_of_its_partition() {
     let cluster = secured_group().await;
     let ca = cluster.ca();

@@ -127,7 +127,7 @@ impl GroupClient {
                 (None, None) => Route::Remote(self.address_of(partition, attempt)),
             };
             // Only the leader answers with anything but a retryable error.
-            let learns = match (&route, &running) {
+            let mut learns = match (&route, &running) {
                 (Route::Remote(address), None) if attempt > 0 => {
                     Some(self.destination(address.clone(), partition))
                 }
@@ -145,7 +145,11 @@ impl GroupClient {
                         || !matches!(body, request::Body::Propose(Propose { session_id: 0, .. }));
                     return Err(after_attempts(error, is_uncertain));
                 }
-                Err(error) => error.into(),
+                Err(error) => {
+                    // No replica has answered. The forwarder closes a failed connection itself.
+                    learns = None;
+                    error.into()
+                }
             };
             is_uncertain |= error.may_have_happened && is_write(body);
             // A stopped replica does not learn about new leaders: the caller must use another node.
