@@ -1,6 +1,6 @@
 //! The replica's part in the [repair](crate::repair) of damaged values, for itself and for other members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use prost::Message as _;
@@ -191,15 +191,14 @@ impl Replica {
         let store = self.machine.store();
         let stored =
             |id: &PieceId| store.piece(id.table, &id.key).ok().flatten().filter(|own| own.id() == id);
-        let mut copies: Vec<_> = ids.iter().map(|id| Vec::from_iter(stored(id))).collect();
-        let wanted: BTreeSet<_> = ids.iter().collect();
-        let referenced = self.machine.history().pieces().filter(|piece| wanted.contains(piece.id()));
-        let referenced: BTreeMap<_, _> = referenced.map(|piece| (piece.id(), piece)).collect();
-        copies
-            .iter_mut()
-            .zip(ids)
-            .for_each(|(copies, id)| copies.extend(referenced.get(id).copied().cloned()));
-        copies
+        let mut copies: BTreeMap<_, _> = ids.iter().map(|id| (id, Vec::from_iter(stored(id)))).collect();
+        // Of several deliveries of a message, only one might have it in memory.
+        for piece in self.machine.history().pieces() {
+            if let Some(copies) = copies.get_mut(piece.id()) {
+                copies.push(piece.clone());
+            }
+        }
+        ids.iter().map(|id| copies.get(id).cloned().unwrap_or_default()).collect()
     }
 
     /// Sends a snapshot to a member that cannot apply the entry `blocked`, if this leader has applied it and a piece is gone here.

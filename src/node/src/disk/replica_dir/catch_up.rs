@@ -43,25 +43,30 @@ impl OwnValues {
 
     /// Completes the results and events of a snapshot whose payloads were damaged on the sender. The snapshot is about to replace
     /// what might be the last intact copy. Returns whether it has added any.
-    fn mend(&self, received: &History) -> bool {
-        let missing: Vec<_> = received.pieces().filter(|piece| piece.value().is_none()).collect();
-        if missing.is_empty() {
-            return false;
+    fn mend(&self, received: &History) -> Result<bool, Error> {
+        let mut missing = BTreeMap::<_, Vec<_>>::new();
+        for piece in received.pieces().filter(|piece| piece.value().is_none()) {
+            missing.entry(piece.id()).or_default().push(piece);
         }
-        let referenced: BTreeMap<_, _> = self.history.pieces().map(|piece| (piece.id(), piece)).collect();
+        let stored = Vec::from_iter(missing.keys().filter_map(|id| self.tables.copy_of(id)));
         let mut is_mended = false;
-        for piece in missing {
-            let value = referenced.get(piece.id()).and_then(|own| own.load().ok());
-            is_mended |= value.is_some_and(|value| piece.mend(&value)) || self.tables.mend(piece);
+        for own in stored.iter().chain(self.history.pieces()) {
+            let Some(pieces) = missing.get(own.id()) else { continue };
+            match own.load() {
+                Ok(value) => pieces.iter().for_each(|piece| is_mended |= piece.mend(&value)),
+                Err(fault) if fault == own.damage() => {}
+                // Other faults, such as too many open files, pass by themselves.
+                Err(fault) => return Err(Error::new(ErrorCode::Unavailable, fault.to_string())),
+            }
         }
-        is_mended
+        Ok(is_mended)
     }
 }
 
 /// Reads pieces from the member with a peer address. A value is empty if the member has no intact copy.
 type ReadPieces<'a> = dyn FnMut(&str, &[Piece]) -> Result<Vec<Bytes>, Error> + 'a;
 
-/// Makes a received snapshot durable, checks it against the offer, and loads it. Returns its size, too.
+/// Loads a received snapshot, checks it against the offer, and makes it durable. Returns its size, too.
 ///
 /// # Errors
 /// If the snapshot is damaged or does not match the offer, or the disk or the sender fails. Another attempt continues with
@@ -74,31 +79,28 @@ pub fn accept_snapshot(
     catch_up: CatchUp<'_>,
 ) -> Result<(MemoryStore, History, u64), ReplicaDirError> {
     let reader = open_foreign(&receiver)?;
-    if reader.file_ids().is_empty() {
-        // An offer can arrive twice. The log then already depends on this snapshot.
-        let was_stored = dir.snapshots()?.list()?.contains(&reader.meta().id);
-        let file = receiver.finish()?;
-        let loaded = dir.load(&file, offered, of);
-        if loaded.is_err() && !was_stored {
-            dir.snapshots()?.remove(file.id)?;
-        }
-        let (store, history) = loaded?;
-        let is_mended = catch_up.own.is_some_and(|own| own.mend(&history));
-        let bytes = if is_mended { save(dir, offered, &store, &history)? } else { file.bytes };
-        return Ok((store, history, bytes));
-    }
     let (mut store, history) = dir.load_state(&reader)?;
-    drop((reader, receiver));
+    let has_files = !reader.file_ids().is_empty();
+    drop(reader);
     let machine = Machine::load(Box::new(store.clone()), history.clone(), dir.features)?;
     check_content(&machine, offered, of)?;
+    // Before anything is durable: a restart would continue from the new snapshot, without the replica's own copies.
+    let is_mended = catch_up.own.as_ref().map_or(Ok(false), |own| own.mend(&history))?;
+    if !has_files && !is_mended {
+        let file = receiver.finish()?;
+        dir.findings.lock().snapshots.remove(&file.id);
+        return Ok((store, history, file.bytes));
+    }
+    drop(receiver);
+    if !has_files {
+        let bytes = save(dir, offered, &store, &history)?;
+        return Ok((store, history, bytes));
+    }
     let sender = machine.members().get(catch_up.sender).map(|member| member.peer_address.clone());
     let sender = sender
         .ok_or_else(|| Error::new(ErrorCode::Unavailable, "the sender is not a member in its snapshot"))?;
     let read = |pieces: &[Piece]| (catch_up.read)(&sender, pieces);
 
-    if let Some(own) = &catch_up.own {
-        own.mend(&history);
-    }
     let (target, hash) = (store.files().cloned().unwrap_or_default(), store.hash());
     let resumed = dir.unfinished_transfer.lock().take().map(|(_, tables)| tables);
     let empty = dir.new_store()?.files().cloned().unwrap_or_default();

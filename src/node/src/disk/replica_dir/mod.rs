@@ -32,8 +32,7 @@ use synod_replica::{
 use synod_storage::disk::{Disk, DiskError, DiskErrorKind, Operation};
 use synod_storage::identity::{Identity, IdentityError, Stage};
 use synod_storage::snapshot::{
-    Newest, Progress, SectionSink, SnapshotError, SnapshotFile, SnapshotId, SnapshotMeta, SnapshotReader,
-    SnapshotStore,
+    Newest, Progress, SectionSink, SnapshotError, SnapshotId, SnapshotMeta, SnapshotReader, SnapshotStore,
 };
 use synod_storage::state::{
     ChunkDir, Fault, FileTables, FileThresholds, MemoryStore, StateSnapshot, StateStore as _,
@@ -510,23 +509,6 @@ impl ReplicaDir {
         store.sweep()?;
         *opened = Some(store.clone());
         Ok(store)
-    }
-
-    /// Loads a received snapshot and checks its group, partition, log position and members against the offer.
-    ///
-    /// # Errors
-    /// If the snapshot is damaged or does not match the offer.
-    pub fn load(
-        &self,
-        file: &SnapshotFile,
-        offered: &SnapshotMetadata,
-        of: (&str, u32),
-    ) -> Result<(MemoryStore, History), ReplicaDirError> {
-        let (store, history) = self.load_state(&self.snapshots()?.reader(file.id)?)?;
-        let machine = Machine::load(Box::new(store.clone()), history.clone(), self.features)?;
-        check_content(&machine, offered, of)?;
-        self.findings.lock().snapshots.remove(&file.id);
-        Ok((store, history))
     }
 
     /// Loads the state and the history of a snapshot.

@@ -7,7 +7,7 @@ use super::place::{Place, Record};
 use super::segments::damaged_in_memory;
 use super::stored::FileTables;
 use crate::disk;
-use crate::state::{Fault, KeyRange, Piece};
+use crate::state::{Fault, KeyRange, Piece, PieceId};
 
 impl FileTables {
     /// Removes the pairs that `target` does not have.
@@ -25,11 +25,9 @@ impl FileTables {
         Ok(())
     }
 
-    /// Gives a piece its value, if these tables have an intact copy. Returns whether they have.
-    pub fn mend(&self, piece: &Piece) -> bool {
-        let id = piece.id();
-        let Ok(Some(own)) = self.get(id.table).piece(&id.key) else { return false };
-        own.load().is_ok_and(|value| piece.mend(&value))
+    /// The copy that these tables have of a piece. It can be damaged.
+    pub fn copy_of(&self, id: &PieceId) -> Option<Piece> {
+        self.get(id.table).piece(&id.key).ok().flatten().filter(|own| own.id() == id)
     }
 
     /// The pieces of `target` whose keys these tables do not have.

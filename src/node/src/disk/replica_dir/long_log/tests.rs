@@ -14,10 +14,12 @@ use synod_proto::objects::v1::AppendRequest;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create};
 use synod_proto::types::v1::Member;
-use synod_replica::{BootstrapConfiguration, Configuration, Effect, Features, Input, Options, Replica};
+use synod_replica::{
+    BootstrapConfiguration, Configuration, Effect, Features, History, Input, Options, Replica,
+};
 use synod_storage::disk::{self, DiskErrorKind, SimDisk};
 use synod_storage::snapshot::SnapshotId;
-use synod_storage::state::{StateHash, StateStore as _, Table};
+use synod_storage::state::{MemoryStore, StateHash, StateRead as _, StateStore as _, Table};
 use synod_storage::wal::{self, Batch, HardState, Wal};
 use synod_types::{
     FeatureLevel, Limits, LogTime, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, Random, SlotTable,
@@ -25,7 +27,7 @@ use synod_types::{
 };
 
 use super::*;
-use crate::disk::replica_dir::{CatchUp, accept_snapshot, restart};
+use crate::disk::replica_dir::{CatchUp, OwnValues, accept_snapshot, restart};
 
 const COMMITTED: u64 = 30;
 const ENTRIES: u64 = 40;
@@ -246,7 +248,7 @@ fn full_disk_ends_the_loading_of_objects_instead_of_filling_the_memory() {
     let newest = || dir.snapshots().unwrap().newest().unwrap().reader.unwrap();
     // A state without files has its objects in the snapshot itself, as in those of feature level 1.
     let bootstrapped = newest();
-    let mut in_memory = synod_storage::state::MemoryStore::default();
+    let mut in_memory = MemoryStore::default();
     let loaded = dir
         .load_with(&bootstrapped, |section| bootstrapped.load(&mut in_memory, section).map(|()| in_memory));
     let (mut store, history) = loaded.unwrap();
@@ -302,6 +304,59 @@ fn read_error_in_a_repeated_offer_keeps_the_snapshot_that_the_log_follows() {
         assert_eq!(dir.snapshots().unwrap().list().unwrap(), [id], "read {read} fails");
         if accepted.is_ok() {
             return assert!(read > 1);
+        }
+    }
+}
+
+/// The history with a stored result that refers to one payload. Without `is_intact`, that payload was damaged.
+fn with_result(mut history: History, is_intact: bool) -> History {
+    let (mut store, value) = (MemoryStore::default(), Bytes::from_static(b"popped"));
+    store.put(Table::Chunks, b"key", &value).unwrap();
+    let piece = synod_primitives::piece_to_wire(store.piece(Table::Chunks, b"key").unwrap().unwrap().id());
+    let (mut payload, mut record) = (Vec::new(), Vec::new());
+    prost::encoding::message::encode(2, &piece, &mut payload);
+    if is_intact {
+        prost::encoding::bytes::encode(3, &value, &mut payload);
+    }
+    prost::encoding::bytes::encode(2, &payload, &mut record);
+    history.restore_payloads(&[1; 16], &record).unwrap();
+    history
+}
+
+#[test]
+fn no_power_cut_leaves_a_received_snapshot_without_the_payload_that_only_the_receiver_has() {
+    let original = SimDisk::new(1);
+    let identity = replica_at(FeatureLevel::LATEST, &original);
+    let sender = replica_dir(&original.fork(), BYTES_MAX);
+    let Opened { mut machine, start, .. } = sender.open(&identity).unwrap();
+    start.entries.iter().for_each(|entry| drop(machine.apply(entry).unwrap()));
+    let offered = metadata_of(&machine);
+    let id = SnapshotId { index: offered.index, term: offered.term };
+    let history = with_result(machine.history().clone(), false);
+    let job = SnapshotJob { metadata: offered.clone(), state: machine.store().snapshot(), history };
+    sender.save_snapshot(job, || {}).unwrap();
+    let file = sender.snapshot_to_send(id).unwrap().read_chunk(0, 1 << 20).unwrap();
+    let load = |dir: &ReplicaDir| dir.load_state(&dir.snapshots().unwrap().reader(id).unwrap()).unwrap();
+    let history = with_result(machine.history().clone(), true);
+    let own = Machine::load(Box::new(load(&sender).0), history, Features::default()).unwrap();
+    for changes in 0.. {
+        let disk = original.fork();
+        let dir = replica_dir(&disk, BYTES_MAX);
+        let mut receiver = dir.snapshots().unwrap().receiver(id, file.len() as u64).unwrap();
+        receiver.append(0, &file).unwrap();
+        disk.power_off_after(changes);
+        let read = &mut |_: &str, _: &[synod_storage::Piece]| panic!("the snapshot refers to no file");
+        let catch_up =
+            CatchUp { sender: identity.member, own: OwnValues::of(&own), free_bytes: u64::MAX, read };
+        let is_accepted = accept_snapshot(&dir, receiver, &offered, ("default/sample", 0), catch_up).is_ok();
+        disk.crash();
+        let dir = replica_dir(&disk, BYTES_MAX);
+        if is_accepted || dir.snapshots().unwrap().list().unwrap().contains(&id) {
+            let is_intact = Vec::from_iter(load(&dir).1.pieces().map(|piece| piece.value().is_some()));
+            assert_eq!(is_intact, [true], "power cut after {changes} changes");
+        }
+        if is_accepted {
+            return assert!(changes > 0);
         }
     }
 }
