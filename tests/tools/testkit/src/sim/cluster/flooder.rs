@@ -57,7 +57,9 @@ impl Load {
     /// The put with this number. The one with number 0 has the key that is read.
     pub(super) fn put(self, number: u64) -> Command {
         let bytes = match self {
-            Self::SmallWrites | Self::Reads | Self::Watches => 100,
+            Self::Reads | Self::Watches => 100,
+            // The capacity omits the headers of entries. Beside a smaller value, they take a sixth of the disk's time.
+            Self::SmallWrites => 400,
             Self::FillsApplication | Self::FillsPartition => 1_000,
             Self::LargeWrites => 8_000,
         };
