@@ -54,6 +54,15 @@ fn reference(application: &str) -> Option<PrimitiveReference> {
     Some(PrimitiveReference { application: application.into(), name: "files".into(), ..Default::default() })
 }
 
+/// The bystander has the same time as in its session. The test measures its wait in writes of the flood.
+fn call<T>(application: &str, message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    if application != FLOOD {
+        request.set_timeout(DEADLINE);
+    }
+    request
+}
+
 fn outcome<T, E: ToString>(result: Result<T, E>) -> Result<(), String> {
     result.map(drop).map_err(|error| error.to_string())
 }
@@ -65,7 +74,7 @@ impl Path {
             Self::Calls(channel, application) => {
                 let request =
                     map::PutRequest { primitive: reference(application), key, value, ..Default::default() };
-                outcome(MapClient::new(channel).put(request).await)
+                outcome(MapClient::new(channel).put(call(application, request)).await)
             }
             Self::Etcd(channel) => {
                 let request = etcd::PutRequest { key: key.into(), value, ..Default::default() };
@@ -84,7 +93,7 @@ impl Path {
             Self::Calls(channel, application) => {
                 let request =
                     map::GetRequest { primitive: reference(application), key, ..Default::default() };
-                outcome(MapClient::new(channel).get(request).await)
+                outcome(MapClient::new(channel).get(call(application, request)).await)
             }
             Self::Etcd(channel) => outcome(
                 KvClient::new(channel)
