@@ -106,6 +106,10 @@ impl Driver {
         let line =
             soon(&what, lines.recv()).await.unwrap_or_else(|| panic!("the driver has ended before {what}"));
         let outcome = line.get("error").cloned().map_or_else(|| Ok(line["ok"].clone()), Err);
+        if let Err(error) = &outcome {
+            // Only a test that fails shows its output.
+            println!("{what} with {error}");
+        }
         (id, outcome, lines)
     }
 
