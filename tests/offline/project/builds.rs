@@ -1,4 +1,4 @@
-//! The README's two commands share one unoptimized build.
+//! The README's two commands share one build, which optimizes few crates.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -29,8 +29,16 @@ fn tests_reuse_all_that_the_program_has_compiled() {
     assert!(changed.is_empty(), "enable these features in src/workspace-hack: {again:#?}");
 }
 
+/// Each further crate would delay the first start by minutes.
 #[test]
-fn no_crate_of_the_workspace_is_optimized_for_the_short_tests() {
-    let own = libraries(&["test"]).into_iter().filter(|[package, ..]| package.contains("path+file:"));
-    assert_eq!(BTreeSet::from_iter(own.map(|[.., level]| level)), BTreeSet::from([r#""0""#.to_owned()]));
+fn of_the_workspace_only_the_replica_and_its_parts_are_optimized() {
+    let is_optimized =
+        |[package, _, level]: &[String; 3]| package.contains("path+file:") && level != r#""0""#;
+    // The ID of a package ends with `FOLDER#NAME@VERSION`.
+    let name = |[package, ..]: [String; 3]| package.rsplit(['#', '@']).nth(1).unwrap().to_owned();
+    let optimized = BTreeSet::from_iter(libraries(&["test"]).into_iter().filter(is_optimized).map(name));
+    assert_eq!(
+        Vec::from_iter(optimized),
+        ["synod-protocol", "synod-replica", "synod-storage", "synod-types"]
+    );
 }
