@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tonic::Extensions;
 use tonic::metadata::MetadataMap;
 
-pub(crate) use self::leader::{Retry, address_in, after_attempts};
+pub(crate) use self::leader::{RETRY_DELAY, Retry, address_in, after_attempts};
 pub(crate) use self::replica::Call;
 use crate::host::Host;
 use crate::host::handle::Running;

@@ -13,13 +13,13 @@ use synod_proto::session::v1::{Consistency, Delivery, Reply, Scan as SessionScan
 use synod_proto::types::v1::Error as WireError;
 use synod_transactions::locks_of_scan;
 use synod_types::{Error, ErrorCode, PrimitiveKind};
-use tokio::time::timeout_at;
+use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Request, Response, Status};
 
 use super::target::{Addressed, Target, addressed};
 use super::{PrimitiveRequest, UnaryService, Watching, decode, is_locked};
 use crate::memory::outbox::Outgoing;
-use crate::service::group_client::Call;
+use crate::service::group_client::{Call, RETRY_DELAY};
 use crate::service::status;
 
 /// The responses of a call.
@@ -201,7 +201,7 @@ async fn event_after<T>(
 
 /// Starts a call with many responses and waits for the first ones. Fails if the first is an error.
 pub(super) async fn begin(target: &Target, body: request::Body) -> Result<(Call, Outgoing), Status> {
-    let mut call = target.client.stream(target.partition, body.clone()).await.map_err(status)?;
+    let mut call = open(target, &body).await?;
     let moved = call.moved();
     let first = async {
         tokio::select! {
@@ -220,6 +220,21 @@ pub(super) async fn begin(target: &Target, body: request::Body) -> Result<(Call,
     match first.replies.first() {
         Some(Reply { body: Some(reply::Body::Error(error)), .. }) => Err(error.clone().into()),
         _ => Ok((call, first)),
+    }
+}
+
+/// Sends such a request. If its replica is on another node that does not accept it, as during a restart, tries again until the deadline.
+async fn open(target: &Target, body: &request::Body) -> Result<Call, Status> {
+    let Target { client, partition, .. } = target;
+    loop {
+        match client.stream(*partition, body.clone()).await {
+            Err(error)
+                if error.code() == ErrorCode::NotLeader
+                    && Instant::now() + RETRY_DELAY < client.deadline() => {}
+            opened => return opened.map_err(status),
+        }
+        sleep(RETRY_DELAY).await;
+        Box::pin(target.reach_leader()).await?;
     }
 }
 

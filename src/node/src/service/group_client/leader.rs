@@ -34,7 +34,7 @@ const IN_PROGRESS_DELAYS: (Duration, Duration) = (Duration::from_millis(5), Dura
 const HAND_OVER_GRACE: Duration = Duration::from_secs(2);
 
 /// Maximum delay before a retry. A new leader ends the delay early.
-const RETRY_DELAY: Duration = Duration::from_millis(20);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Whether a request can be sent again after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
