@@ -33,7 +33,7 @@ use crate::telemetry::metrics::SnapshotOperation;
 /// Maximum time until the next chunk arrives, so that a silent sender does not block others.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Receives a snapshot for a replica, makes it durable, checks it, and passes it to the replica.
+/// Receives a snapshot for a replica, checks it, makes it durable, and passes it to the replica.
 pub(crate) async fn receive(
     host: &Arc<Host>,
     peer: &PeerIdentity,
@@ -140,11 +140,15 @@ fn install(
     metadata: &SnapshotMetadata,
     message: ReplicaMessage,
 ) -> Result<(), Error> {
+    // The files of a replica that has stopped can have the last intact copy of a value, and the snapshot would replace them.
+    let stopped = || Error::new(ErrorCode::Unavailable, "snapshot rejected: the replica has stopped");
     let own = match handle.status() {
         ReplicaStatus::Running(running) => {
-            host.wait_for(async move { running.inspect(|replica| OwnValues::of(replica.machine())).await })
+            let own = async move { running.inspect(|replica| OwnValues::of(replica.machine())).await };
+            host.wait_for(own).and_then(Result::ok).ok_or_else(stopped)?
         }
-        _ => None,
+        ReplicaStatus::Waiting(_) => None,
+        ReplicaStatus::Uninitialized | ReplicaStatus::Failed(..) => return Err(stopped()),
     };
     let (mut reader, mut read_bytes) = (None, 0);
     let read = &mut |sender: &str, pieces: &[Piece]| {
@@ -154,7 +158,6 @@ fn install(
         read_bytes += values.iter().map(Bytes::len).sum::<usize>();
         Ok(values)
     };
-    let own = own.and_then(Result::ok).flatten();
     let catch_up = CatchUp { sender: message.from, own, free_bytes: host.free_bytes(), read };
     let (store, history, bytes) =
         accept_snapshot(handle.dir(), receiver, metadata, (handle.group(), handle.partition()), catch_up)?;

@@ -50,16 +50,20 @@ impl OwnValues {
         }
         let stored = Vec::from_iter(missing.keys().filter_map(|id| self.tables.copy_of(id)));
         let mut is_mended = false;
+        let mut unreadable = Vec::new();
         for own in stored.iter().chain(self.history.pieces()) {
             let Some(pieces) = missing.get(own.id()) else { continue };
             match own.load() {
                 Ok(value) => pieces.iter().for_each(|piece| is_mended |= piece.mend(&value)),
                 Err(fault) if fault == own.damage() => {}
-                // Other faults, such as too many open files, pass by themselves.
-                Err(fault) => return Err(Error::new(ErrorCode::Unavailable, fault.to_string())),
+                Err(fault) => unreadable.push((pieces, fault)),
             }
         }
-        Ok(is_mended)
+        // Faults that are no damage, such as too many open files, can pass.
+        match unreadable.iter().find(|(pieces, _)| pieces.iter().any(|piece| piece.value().is_none())) {
+            Some((_, fault)) => Err(Error::new(ErrorCode::ResourceExhausted, fault.to_string())),
+            None => Ok(is_mended),
+        }
     }
 }
 
